@@ -192,8 +192,8 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forwarded put is repeated for a client that has given up',
     file: 'src/dynamo/replication/quorum/forwarder.ts',
-    text: 'const { cutoff } = issuer;',
-    becomes: 'const cutoff = undefined;',
+    text: 'cutoffToSend(issuer, view)',
+    becomes: 'undefined',
   },
   {
     name: 'a later write of a command is batched after its client has given up',
@@ -210,7 +210,7 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write with a cutoff is not backdated',
     file: 'src/dynamo/replication/replica/stale-writes.ts',
-    text: 'latestTime > cutoff || keyspace.isLinearizable',
+    text: 'latestTime > cutoff',
     becomes: 'true',
   },
   {

@@ -5,6 +5,7 @@ import {
   BACKGROUND,
   type Circumstances,
   findCutoff,
+  findOpenCutoff,
   type Issuer,
   judgeWrite,
   PEER,
@@ -35,6 +36,9 @@ test('a cutoff is the earliest time at which the client may have written elsewhe
   equal(findCutoff({ ...end, waitedMs: 1_000 }), fromMillis(49_800));
   const paused = { ...end, pausedMs: 1_000 };
   equal(findCutoff(paused), fromMillis(49_050));
+  equal(findCutoff({ ...paused, hasRunningCommands: true }), fromMillis(49_300));
+  equal(findOpenCutoff(paused), undefined);
+  equal(findOpenCutoff({ ...end, pausedMs: 5_000 }), fromMillis(45_800));
   equal(findCutoff({ ...paused, waitedMs: 3_000 }), fromMillis(47_800));
   equal(findCutoff({ ...paused, ownWallMs: 90_000 }), fromMillis(49_050));
   equal(findCutoff({ ...paused, ownWallMs: 10_000 }), fromMillis(46_050));

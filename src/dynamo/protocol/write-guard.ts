@@ -7,6 +7,9 @@
 // writes carry the cutoff, and are dropped only where they meet a value with a later time
 // (replication/replica/stale-writes.ts).
 //
+// Some clients time out without closing. So after a long pause, the commands that have waited on an
+// open connection get a cutoff too.
+//
 // Every write names its _issuer_. judgeWrite() is called wherever a write gets its time or its log
 // position, or leaves its node.
 
@@ -16,8 +19,13 @@ import { fromMillis, type HybridTime, limitLag } from '../causality/hybrid-clock
 /** A client that has waited this long may have given up. The manual advises 1 s or more. */
 export const CLIENT_PATIENCE_MS = 900;
 
-/** The writes that are under way when a pause begins get their times within this period. */
+/** A longer pause has outlasted the timeout of most clients. */
+export const LONG_PAUSE_MS = 3_000;
+
+/** The writes that are under way when a pause begins usually get their times within this period. */
 const IN_FLIGHT_MS = 50;
+/** The period for a client's own writes, which must not count as newer even if they travel far. */
+const OWN_IN_FLIGHT_MS = 300;
 /** The clock that dates a newer value may be this far behind. */
 const CLOCK_ERROR_MS = 100;
 
@@ -78,35 +86,62 @@ export function judgeWrite(
  * Judges a write that is about to leave its node. A receiver that cannot read the cutoff could
  * overwrite any value.
  */
-export function judgeDeparture(issuer: Issuer, isResuming: boolean, view: Releases) {
-  const isBlind = issuer.cutoff !== undefined && !view.hasRelease(CUTOFF_RELEASE);
+export function judgeDeparture(
+  issuer: Issuer,
+  { isResuming, onlyAdds }: { readonly isResuming: boolean; readonly onlyAdds: boolean },
+  view: Releases,
+) {
+  const isBlind = !onlyAdds && cutoffToSend(issuer, view) !== issuer.cutoff;
   return judgeWrite(issuer, { isResuming, overwrittenTime: isBlind ? UNKNOWN_TIME : undefined });
 }
 
-/** The moment at which a client is seen to have ended its connection. */
-export interface ConnectionEnd {
+/** Returns the cutoff of a write that leaves its node, if all members can read it. */
+export function cutoffToSend({ cutoff }: Issuer, view: Releases): HybridTime | undefined {
+  return cutoff !== undefined && view.hasRelease(CUTOFF_RELEASE) ? cutoff : undefined;
+}
+
+/** What a node knows at the moment when it gives a client its cutoff. */
+export interface Moment {
   readonly ownWallMs: number;
   readonly clusterMs: number;
-  /** How long the client has waited for a reply; 0 if it expects none. */
-  readonly waitedMs: number;
   /** How long ago the pause began, if the node is resuming from a pause. */
   readonly pausedMs: number | undefined;
 }
 
+/** The moment at which a client is seen to have ended its connection. */
+export interface ConnectionEnd extends Moment {
+  /** How long the client has waited for a reply; 0 if it expects none. */
+  readonly waitedMs: number;
+  /** Whether some of its commands have started without a cutoff, and have not finished. */
+  readonly hasRunningCommands?: boolean;
+}
+
 /** Returns the cutoff of a client, or undefined if it cannot have timed out. */
 export function findCutoff(end: ConnectionEnd): HybridTime | undefined {
-  const { pausedMs, waitedMs } = end;
+  const { hasRunningCommands, pausedMs, waitedMs } = end;
   // This is the clock of hybrid time, unless that is ahead and would hide the newer values.
   const wallMs = Math.min(limitLag(end.ownWallMs, end.clusterMs), end.clusterMs);
   const agesMs: number[] = [];
-  if (pausedMs !== undefined) agesMs.push(pausedMs - IN_FLIGHT_MS);
+  const inFlightMs = hasRunningCommands ? OWN_IN_FLIGHT_MS : IN_FLIGHT_MS;
+  if (pausedMs !== undefined) agesMs.push(pausedMs - inFlightMs);
   if (waitedMs >= CLIENT_PATIENCE_MS) agesMs.push(waitedMs - CLIENT_PATIENCE_MS + CLOCK_ERROR_MS);
   return agesMs.length === 0 ? undefined : fromMillis(Math.max(1, wallMs - Math.max(...agesMs)));
+}
+
+/**
+ * Returns the cutoff of the commands that have waited on an open connection, if the node is
+ * resuming from a long pause. It is later than the cutoff of an ended connection. So if a client
+ * has reconnected during the pause, its new writes count as newer even when they are backdated.
+ */
+export function findOpenCutoff(moment: Moment): HybridTime | undefined {
+  const { pausedMs = 0 } = moment;
+  if (pausedMs <= LONG_PAUSE_MS) return undefined;
+  return findCutoff({ ...moment, waitedMs: pausedMs, pausedMs: undefined });
 }
 
 /** The error of a write that is dropped. */
 export const STALE_WRITE = new KvorumError(
   'STALE_WRITE',
-  'the connection has ended while the write was held up, and its key may have a newer value',
+  'the client may have timed out while the write was held up, and its key may have a newer value',
   'The key was not written. Send the write again if it is still valid.',
 );

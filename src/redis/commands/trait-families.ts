@@ -19,6 +19,9 @@ export const STRING_OVERWRITE: RowTraits = { ...STRING_READ, touchesKeys: false 
 /** Changes one string or expiry depending on its value, like INCR. */
 export const KEY_EDIT: RowTraits = { ...STRING_READ, order: 'leader' };
 
+/** Adds to one string without overwriting anything, like INCR. */
+export const ADDING_EDIT: RowTraits = { ...KEY_EDIT, onlyAdds: true };
+
 /** Inspects one key without using it, like TTL. */
 export const KEY_INSPECTION: RowTraits = { ...STRING_READ, touchesKeys: false };
 

@@ -1,6 +1,5 @@
 // Runs a command that may wait for a key (commands/access/blocking.ts) for a client of this node.
 
-import { sleep } from '../../base/host/host.ts';
 import type { RunningWait, WaitRequest } from '../../dynamo/protocol/execution.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 import { type BlockedReply, isBlocked, NULL_ARRAY } from '../commands/access/blocking.ts';
@@ -16,7 +15,6 @@ import type { SubmitWaiter } from './leader-work.ts';
 
 const UNBLOCKED = error('UNBLOCKED client unblocked via CLIENT UNBLOCK');
 const NO_KEY = Buffer.alloc(0);
-const RESUME_POLL_MS = 100;
 
 /** An element that the leader has served before the cancellation arrived is still delivered. */
 export async function runBlocking(call: ClientCall): Promise<Reply> {
@@ -41,15 +39,13 @@ export async function runBlocking(call: ClientCall): Promise<Reply> {
 }
 
 async function attemptFirst(call: ClientCall, findDenial: () => Reply | undefined): Promise<Reply> {
-  const { server, session, store } = call;
+  const { server, session } = call;
   const { window } = server.blockedClients;
   const entering = window.enter(() => slotOf(keysOf(call.command, call.args)[0] ?? NO_KEY));
-  const isDelayed = entering instanceof Promise || store.gate.afterStop !== undefined;
+  const isDelayed = entering instanceof Promise || session.issuer.cutoff !== undefined;
   const period = entering instanceof Promise ? await entering : entering;
   let isServed = false;
   try {
-    // After a pause of the process, the node first has to learn which clients have left.
-    while (store.gate.afterStop !== undefined) await sleep(server.clock, RESUME_POLL_MS);
     // An element for a client that has left meanwhile would be lost.
     if (isDelayed && session.unblocksAtOnce) return endWait(call, session.unblocksAtOnce);
     const reply = findDenial() ?? (await runOnLeader(call, { blocking: 'first' }));

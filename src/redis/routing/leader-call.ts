@@ -142,7 +142,14 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   }
 
   get issuer(): Issuer {
-    return this.#isReadOnly ? WAITING_CLIENT : this.call.session.issuer;
+    const { issuer, unblocksAtOnce } = this.call.session;
+    // A blocking command asks for newer values, as long as its connection is open.
+    const isWaiting = this.#work.blocking !== undefined && unblocksAtOnce === undefined;
+    return this.#isReadOnly || isWaiting ? WAITING_CLIENT : issuer;
+  }
+
+  get onlyAdds(): boolean {
+    return this.call.command.traits.onlyAdds;
   }
 
   get slot(): Slot {
@@ -371,9 +378,9 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
 
   /** Pauses, then sends the command again. The later commands keep waiting behind it. */
   async #awaitPermit(outcome: FailedOutcome): Promise<Reply> {
-    const { server, session, store } = this.call;
+    const { server, session } = this.call;
     await sleep(server.clock, OVERLOAD_PAUSE_MS);
-    if (session.isClosed || store.gate.afterStop) return this.#replyOfFailure(outcome);
+    if (session.isClosed) return this.#replyOfFailure(outcome);
     return recheckPermission(this.call) ?? this.#send();
   }
 
@@ -388,7 +395,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
 
   /** Runs the command on this node, unless that would break the order of its connection. */
   async #fallBack(outcome: FailedOutcome): Promise<Reply> {
-    const { proposal, server, session, store } = this.call;
+    const { proposal, server, session } = this.call;
     if (proposal !== undefined) {
       await proposal.whenFirst();
       while (proposal.isOvertaken() === undefined) await sleep(server.clock, OPEN_POLL_MS);
@@ -397,7 +404,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
       const isLate = outcome.kind !== 'failed' && server.clock.monotonicMs() > endMs;
       if (isLate || proposal.isOvertaken()) return this.#replyOfFailure(outcome);
     }
-    if (session.isClosed || store.gate.afterStop) return this.#replyOfFailure(outcome);
+    if (session.isClosed) return this.#replyOfFailure(outcome);
     return (this.#work.runDirectly as DirectRun)(this.call);
   }
 

@@ -47,8 +47,8 @@ async function startServer(t: TestContext) {
     socket.write(text);
     return socket.resume();
   };
-  const freeze = () => {
-    nowMs += 1_100;
+  const freeze = (ms = 1_100) => {
+    nowMs += ms;
   };
   /** Lets the same time pass while the process keeps running. */
   const wait = () => {
@@ -62,7 +62,7 @@ async function startServer(t: TestContext) {
     });
     return started.promise;
   };
-  return { catchWrite, send, freeze, store, wait };
+  return { catchWrite, send, freeze, store, wait, whenResumed: () => pauses.resumption };
 }
 
 test('after a pause, only the write of a client that has left gets a cutoff', async (t) => {
@@ -76,6 +76,20 @@ test('after a pause, only the write of a client that has left gets a cutoff', as
       const { issuer } = await writing;
       equal(issuer.cutoff !== undefined, hasLeft, request);
       socket.destroy();
+    }
+  }
+});
+
+test('after a long pause, only a write that has waited gets a cutoff', async (t) => {
+  for (const request of REQUESTS) {
+    const { catchWrite, freeze, send, whenResumed } = await startServer(t);
+    freeze(4_000);
+    for (const hasWaited of [true, false]) {
+      const writing = catchWrite();
+      const socket = send(request);
+      equal((await writing).issuer.cutoff !== undefined, hasWaited, request);
+      socket.destroy();
+      await whenResumed();
     }
   }
 });

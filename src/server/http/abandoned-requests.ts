@@ -2,25 +2,39 @@
 
 import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { type ConnectionEnd, findCutoff, type Issuer } from '../../dynamo/protocol/write-guard.ts';
+import type { HybridTime } from '../../dynamo/causality/hybrid-clock.ts';
+import {
+  findCutoff,
+  findOpenCutoff,
+  type Issuer,
+  type Moment,
+} from '../../dynamo/protocol/write-guard.ts';
 import type { NodeView } from './node-view.ts';
 
-interface SocketEnd extends Omit<ConnectionEnd, 'waitedMs'> {
+interface TimedMoment extends Moment {
   readonly monotonicMs: number;
 }
 
 /** The value is undefined while the socket is open. */
-const endsBySocket = new WeakMap<Socket, SocketEnd | undefined>();
+const endsBySocket = new WeakMap<Socket, TimedMoment | undefined>();
+
+/** The cutoffs of the requests that have waited through a long pause. */
+const openCutoffs = new WeakMap<FastifyRequest, HybridTime | undefined>();
 
 /** The monotonic time since which a request has waited for a clock inquiry. */
 const heldSinceMs = new WeakMap<FastifyRequest, number>();
 
 /** Records when each connection ends, which may be before the handler of its request starts. */
 export function watchConnections(app: FastifyInstance, view: NodeView): void {
-  app.addHook('onRequest', ({ socket }, _reply, done) => {
+  app.addHook('onRequest', (request, _reply, done) => {
+    const { socket } = request;
+    if (view.store.gate.resumption !== undefined) {
+      openCutoffs.set(request, findOpenCutoff(describeMoment(view)));
+    }
     if (!endsBySocket.has(socket)) {
       endsBySocket.set(socket, undefined);
-      const noteEnd = () => endsBySocket.set(socket, endsBySocket.get(socket) ?? describeEnd(view));
+      const noteEnd = () =>
+        endsBySocket.set(socket, endsBySocket.get(socket) ?? describeMoment(view));
       socket.once('end', noteEnd).once('close', noteEnd);
     }
     done();
@@ -37,7 +51,7 @@ export function awaitClockInquiries(app: FastifyInstance, view: NodeView): void 
   });
 }
 
-function describeEnd({ resp, store }: NodeView): SocketEnd {
+function describeMoment({ resp, store }: NodeView): TimedMoment {
   const { clock } = resp.info;
   return {
     monotonicMs: clock.monotonicMs(),
@@ -55,7 +69,8 @@ export function issuerOf(request: FastifyRequest, view: NodeView): Issuer {
     kind: 'client',
     get cutoff() {
       const end = endsBySocket.get(socket);
-      return end && findCutoff({ ...end, waitedMs: end.monotonicMs - startMs });
+      const cutoff = end && findCutoff({ ...end, waitedMs: end.monotonicMs - startMs });
+      return end?.pausedMs === undefined ? (openCutoffs.get(request) ?? cutoff) : cutoff;
     },
   };
 }

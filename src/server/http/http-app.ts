@@ -116,8 +116,6 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     reply.header('cache-control', 'no-cache');
     const hostError = checkHost(request.headers.host, allowedNames);
     if (hostError !== undefined) throw hostError;
-    const stopError = READ_METHODS.includes(request.method) ? undefined : view.store.gate.afterStop;
-    if (stopError !== undefined) throw stopError;
     // Requests of all methods wait for a snapshot, because a GET may carry a Redis command.
     // Health probes need no login, and do not wait.
     const { writePause } = view.store.gate;

@@ -31,7 +31,6 @@ import type { Gate } from '../../dynamo/replication/load/admission.ts';
 /** A gate that admits everything, because every request gets a LOADING reply anyway. */
 const OPEN_GATE: Gate = {
   isFull: () => false,
-  afterStop: undefined,
   isBacklogged: false,
   refusal: () => undefined,
   whenFree: () => undefined,

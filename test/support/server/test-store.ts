@@ -88,7 +88,6 @@ interface StoredEntry {
 /** A gate that admits everything until the test closes it. */
 export class TestGate implements Gate {
   isShut = false;
-  readonly afterStop = undefined;
   readonly isBacklogged = false;
   #onFree: (() => void) | undefined;
 

@@ -246,28 +246,6 @@ test('reports when all requests that were in flight at a given time have finishe
   assert.equal(entered.inFlight, 0);
 });
 
-test('writes are rejected for a second after the process resumes from a long pause', async () => {
-  const { admission: controller, world } = admission();
-  const { clock } = world.node('n2').boot();
-  const tick = () => controller.pauses.recordTick(clock.monotonicMs(), { hasPeers: true });
-  tick();
-  await world.runFor(3_500);
-  tick();
-  assert.equal(controller.refusal('write'), undefined, 'a slow start is not a pause');
-  for (let i = 0; i < 10; i++) tick();
-  await world.runFor(2_000);
-  assert.equal(controller.refusal('write'), undefined);
-  tick();
-  await world.runFor(3_500);
-  for (const _ of [1, 2]) {
-    assert.equal(controller.refusal('write')?.code, 'NOT_ENOUGH_REPLICAS');
-    assert.equal(controller.refusal('read'), undefined);
-    tick();
-  }
-  await world.runFor(1_000);
-  assert.equal(controller.refusal('write'), undefined);
-});
-
 test('batched requests take whole permits after a slow batch or a rejection', async () => {
   const { admission: entered, world } = admission();
   const { clock } = world.node('n2').boot();

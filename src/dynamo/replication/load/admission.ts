@@ -23,8 +23,6 @@
 // unsynced writes is admitted. The writes of other nodes can keep the log behind, and without the
 // allowance they would shut out the clients of this node.
 //
-// Writes are also rejected for a moment after a long pause of the process (pause-detector.ts).
-//
 // While a snapshot of the cluster is being taken, writes wait as if no permit were free, but are
 // never rejected for it (snapshot/take-snapshot.ts).
 
@@ -76,11 +74,6 @@ const COOLDOWN_MS = 1_000;
 
 /** The admission control interface that the servers use. */
 export interface Gate {
-  /**
-   * The error with which to reject possibly stale writes just after the process has resumed from a
-   * long pause.
-   */
-  readonly afterStop: KvorumError | undefined;
   /** Defined while no command may start, because the node is resuming from a pause. */
   readonly resumption?: Promise<void> | undefined;
   /** See PauseDetector.pausedMs. */
@@ -119,16 +112,6 @@ const OVERLOADED = new KvorumError(
   'OVERLOADED',
   'this node is overloaded and is rejecting requests of this kind',
   'Nothing was done. Retry in 100 ms, and reduce concurrency if the error persists.',
-);
-
-/**
- * The code is not OVERLOADED, because cluster clients would then retry the possibly stale write
- * automatically.
- */
-const STOPPED = new KvorumError(
-  'NOT_ENOUGH_REPLICAS',
-  'this node has just resumed from a pause, so the write may be stale',
-  'Nothing was done. Send the write again if it is still valid.',
 );
 
 /**
@@ -306,10 +289,6 @@ export class Admission implements Gate {
     this.#limit.recordLatency(tookMs, load, nowMs);
   }
 
-  get afterStop(): KvorumError | undefined {
-    return this.pauses.isAfterLongPause ? STOPPED : undefined;
-  }
-
   get resumption(): Promise<void> | undefined {
     return this.pauses.resumption;
   }
@@ -357,9 +336,7 @@ export class Admission implements Gate {
   }
 
   refusal(kind: 'read' | 'write'): KvorumError | undefined {
-    if (this.#lacksPermit(kind)) return this.#recordRejection(kind);
-    const late = kind === 'write' ? this.afterStop : undefined;
-    return late && this.#recordRejection(kind, late);
+    return this.#lacksPermit(kind) ? this.#recordRejection(kind) : undefined;
   }
 
   whenFree(callback: () => void): void {
@@ -418,11 +395,11 @@ export class Admission implements Gate {
     });
   }
 
-  #recordRejection(kind: RequestClass, why = OVERLOADED): KvorumError {
+  #recordRejection(kind: RequestClass): KvorumError {
     this.refused[kind] += 1;
-    if (why === OVERLOADED && (kind === 'read' || kind === 'write')) this.refusedForLoad += 1;
+    if (kind === 'read' || kind === 'write') this.refusedForLoad += 1;
     this.#refusedMs = this.#clock.monotonicMs();
-    return why;
+    return OVERLOADED;
   }
 }
 

@@ -1,4 +1,4 @@
-import { deepEqual } from 'node:assert/strict';
+import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../../sim/world/sim-host.ts';
 import { PauseDetector } from './pause-detector.ts';
@@ -21,6 +21,15 @@ test('a gap of about a second is a pause, except on a single node', async () => 
   const gapsMs = [500, 850, 1_000, 100, 1_100, 100, 3_500];
   deepEqual(await findPauses(gapsMs, true), [1_000, 1_100, 3_500]);
   deepEqual(await findPauses(gapsMs, false), [3_500]);
+});
+
+test('a slow start is no pause', async () => {
+  const world = new SimWorld(1);
+  const { clock } = world.node('n1').boot();
+  const pauses = new PauseDetector(clock);
+  pauses.recordTick(clock.monotonicMs(), { hasPeers: true });
+  await world.runFor(3_500);
+  equal(pauses.resumption, undefined);
 });
 
 test('consecutive pauses are noticed, until the ticks are always late', async () => {

@@ -5,16 +5,9 @@
 // A client that times out closes its connection. So after a pause the node first reads its sockets
 // and starts no command; this is the _resumption_. The clients whose connections end meanwhile get
 // a cutoff, by which protocol/write-guard.ts judges their writes.
-//
-// After a long pause, all writes are rejected for a moment. Some clients time out without closing,
-// and a suspended machine receives the end of a connection late.
 
 import { type Clock, sleep } from '../../../base/host/host.ts';
-import { CLIENT_PATIENCE_MS } from '../../protocol/write-guard.ts';
-
-/** A longer gap between two ticks is a long pause. */
-const LONG_PAUSE_MS = 3_000;
-const REJECT_AFTER_LONG_PAUSE_MS = 1_000;
+import { CLIENT_PATIENCE_MS, LONG_PAUSE_MS } from '../../protocol/write-guard.ts';
 
 /**
  * Until the next tick of an idle node is due, a request also shows that the process is running. A
@@ -41,10 +34,9 @@ export class PauseDetector {
   #lateTicks = 0;
   #tickMs = 0;
   #gapMsMax = CLIENT_PATIENCE_MS;
-  /** The monotonic times of the last sign of life, the last pause, and the last long pause. */
+  /** The monotonic times of the last sign of life, and of the end of the last pause. */
   #awakeMs = Number.POSITIVE_INFINITY;
   #wokeMs = Number.NEGATIVE_INFINITY;
-  #wokeFromLongPauseMs = Number.NEGATIVE_INFINITY;
   #resumption: Promise<void> | undefined;
   /** The last sign of life before the pause that has led to the resumption. */
   #pausedSinceMs = 0;
@@ -80,12 +72,6 @@ export class PauseDetector {
     return this.resumption && this.#clock.monotonicMs() - this.#pausedSinceMs;
   }
 
-  get isAfterLongPause(): boolean {
-    const nowMs = this.#clock.monotonicMs();
-    this.#detectPause(nowMs);
-    return nowMs - this.#wokeFromLongPauseMs < REJECT_AFTER_LONG_PAUSE_MS;
-  }
-
   /** Whether a pause has ended after this monotonic time. */
   hasPausedSince(sinceMs: number): boolean {
     this.#detectPause(this.#clock.monotonicMs());
@@ -103,7 +89,6 @@ export class PauseDetector {
     if (this.#resumption === undefined) this.#pausedSinceMs = nowMs - gapMs;
     this.#awakeMs = nowMs;
     this.#wokeMs = nowMs;
-    if (gapMs > LONG_PAUSE_MS) this.#wokeFromLongPauseMs = nowMs;
     this.#resumption ??= this.#readSockets();
   }
 

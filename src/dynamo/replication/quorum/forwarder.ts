@@ -23,9 +23,9 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
-import { judgeDeparture, STALE_WRITE } from '../../protocol/write-guard.ts';
+import { cutoffToSend, judgeDeparture, STALE_WRITE } from '../../protocol/write-guard.ts';
 import { extraMs } from '../load/admission.ts';
-import { needsRead } from '../replica/change.ts';
+import { isAddition, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type HedgeCounters, Hedger } from './hedger.ts';
 import type { LeaderClocks } from './leader-clocks.ts';
@@ -135,11 +135,15 @@ export class Forwarder {
   ): Promise<PeerResponse> {
     const { admission, clock, view } = this.#context;
     const { issuer } = request;
+    const onlyAdds = isAddition(request);
+    const judge = () => {
+      const isResuming = admission.resumption !== undefined;
+      return judgeDeparture(issuer, { isResuming, onlyAdds }, view);
+    };
     const send = async () => {
-      const judge = () => judgeDeparture(issuer, admission.resumption !== undefined, view);
       while (judge() === 'wait') await admission.resumption;
       if (judge() === 'drop') throw STALE_WRITE;
-      const { cutoff } = issuer;
+      const cutoff = cutoffToSend(issuer, view);
       return await this.sendWrites(member, {
         waitedMs: 0,
         extraMs: extraMs(request),

@@ -4,7 +4,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { Effect } from '../../../base/write-effect.ts';
-import { type Edit, evaluateEdit } from '../../../parts/datatypes/strings/edit.ts';
+import { type Edit, type EditName, evaluateEdit } from '../../../parts/datatypes/strings/edit.ts';
 import { isSeen } from '../../causality/counter.ts';
 import { newestLive } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
@@ -262,4 +262,11 @@ export function checkObjectGrowth(keyspace: Keyspace, before: ObjectSize, after:
     const fix = 'Resolve its siblings, or split the value over several keys.';
     throw new KvorumError('VALUE_TOO_LARGE', message, fix);
   }
+}
+
+const ADDING_EDITS: readonly EditName[] = ['add', 'add-float', 'append'];
+
+/** Whether a write only adds to the value, and so overwrites nothing. */
+export function isAddition({ change }: WriteRequest): boolean {
+  return change.kind === 'edit' && ADDING_EDITS.includes(change.name);
 }

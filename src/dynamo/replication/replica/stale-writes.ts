@@ -5,18 +5,27 @@
 // effects. It loses to a newer value that this node has not seen yet. And the client's later writes
 // do not take it for a newer value.
 
-import type { EditName } from '../../../parts/datatypes/strings/edit.ts';
+import type { Dot } from '../../causality/dot.ts';
 import { fromMillis, type HybridTime } from '../../causality/hybrid-clock.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { Change, WriteRequest } from '../../protocol/request.ts';
+import type { WriteRequest } from '../../protocol/request.ts';
 import { type Issuer, judgeWrite, STALE_WRITE, UNKNOWN_TIME } from '../../protocol/write-guard.ts';
+import { isAddition } from './change.ts';
 import type { Author } from './next-object.ts';
 
 /** Each write of a key follows its predecessor, so this is room for 800,000 of them. */
 const BACKDATING = fromMillis(400);
+/** The room for the backdated writes of a key that must follow a purge: 20,000 writes. */
+const AFTER_PURGE = fromMillis(10);
+const PURGE_TIMES_MAX = 64;
 
-const ADDING_EDITS: readonly EditName[] = ['add', 'add-float', 'append'];
+/** The versions of a linearizable keyspace have positions in place of times. */
+export interface PositionTimes {
+  timeOf(position: number): HybridTime;
+  /** Returns the dot of a write that counts as made at this time. */
+  nextDotAt(time: HybridTime): Dot;
+}
 
 export interface GuardedWrite {
   readonly keyspace: Keyspace;
@@ -29,26 +38,33 @@ export interface GuardedWrite {
   /** See NextObjectOptions. */
   readonly afterTime?: HybridTime | undefined;
   readonly purgedTime: HybridTime;
+  /** Absent outside the log. */
+  readonly positions?: PositionTimes;
 }
 
 export class StaleWrites {
   /** Number of writes that were dropped. */
   count = 0;
+  /** The times of the latest purges that have kept a write from being dated before its cutoff. */
+  readonly #purgeTimes: HybridTime[] = [];
 
   /** Returns the author that dates the write. Throws STALE_WRITE. */
   admit(write: GuardedWrite, author: Author): Author {
-    const { issuer, keyspace, known, purgedTime } = write;
+    const { issuer, keyspace, positions } = write;
     const { cutoff } = issuer;
     if (cutoff === undefined) return author;
-    const latestTime = latestTimeOf(write);
+    const latestTime = this.#latestTimeOf(write);
     const overwrittenTime = mayOverwrite(write) ? latestTime : undefined;
     if (judgeWrite(issuer, { overwrittenTime }) === 'drop') {
       this.count += 1;
       throw STALE_WRITE;
     }
-    if (latestTime > cutoff || keyspace.isLinearizable) return author;
-    // nextObject() raises a time until it follows the siblings, but purged writes have none.
-    const time = Math.max(cutoff - BACKDATING, known.siblings.length === 0 ? purgedTime + 1 : 0);
+    if (latestTime > cutoff) return author;
+    if (keyspace.isLinearizable) {
+      const nextDot = () => positions?.nextDotAt(cutoff) ?? author.nextDot();
+      return { nextDot, nextTime: () => author.nextTime() };
+    }
+    const time = this.#backdate(write, cutoff);
     return {
       nextDot: () => author.nextDot(),
       nextTime() {
@@ -58,20 +74,29 @@ export class StaleWrites {
       },
     };
   }
-}
 
-function latestTimeOf({ afterTime = 0, keyspace, known }: GuardedWrite): HybridTime {
-  // The times of a linearizable keyspace are log positions.
-  if (keyspace.isLinearizable && known.siblings.length > 0) return UNKNOWN_TIME;
-  return known.siblings.reduce((latest, { time }) => Math.max(latest, time), afterTime);
+  /** nextObject() raises a time until it follows the siblings, but purged writes have none. */
+  #backdate({ known, purgedTime }: GuardedWrite, cutoff: HybridTime): HybridTime {
+    if (known.siblings.length > 0) return cutoff - BACKDATING;
+    if (purgedTime + AFTER_PURGE > cutoff && !this.#purgeTimes.includes(purgedTime)) {
+      if (this.#purgeTimes.push(purgedTime) > PURGE_TIMES_MAX) this.#purgeTimes.shift();
+    }
+    return Math.max(cutoff - BACKDATING, purgedTime + 1);
+  }
+
+  #latestTimeOf(write: GuardedWrite): HybridTime {
+    const { afterTime = 0, keyspace, known, positions, purgedTime } = write;
+    const latest = known.siblings.reduce((max, { time }) => Math.max(max, time), afterTime);
+    if (latest === 0) return 0;
+    if (keyspace.isLinearizable) return positions?.timeOf(latest) ?? UNKNOWN_TIME;
+    // A time just after a purge is no evidence, because a backdated write can get no earlier time.
+    const isJustAfter = (time: HybridTime) => latest > time && latest <= time + AFTER_PURGE;
+    return isJustAfter(purgedTime) || this.#purgeTimes.some(isJustAfter) ? 0 : latest;
+  }
 }
 
 function mayOverwrite({ keyspace, onlyAdds, request }: GuardedWrite): boolean {
   // Such a write leaves the values that its client has not read as siblings.
   if (keyspace.conflictRule !== 'latest' && request.context !== undefined) return false;
-  return !onlyAdds && !isAddingEdit(request.change);
-}
-
-function isAddingEdit(change: Change): boolean {
-  return change.kind === 'edit' && ADDING_EDITS.includes(change.name);
+  return !onlyAdds && !isAddition(request);
 }

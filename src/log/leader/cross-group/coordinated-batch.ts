@@ -335,7 +335,7 @@ export class CoordinatedBatch implements KeyGuard {
   /** After a pause of the process, the clients may have given up and written elsewhere. */
   get #hasBeenPaused(): boolean {
     const { admission } = this.#dependencies.context;
-    return admission.afterStop !== undefined || admission.pauses.hasPausedSince(this.#departedMs);
+    return admission.pauses.hasPausedSince(this.#departedMs);
   }
 
   #retry(proposal: Proposal, cause: RetryCause): void {

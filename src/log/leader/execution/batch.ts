@@ -276,7 +276,7 @@ export class Batch implements RunningBatch {
   }
 
   #beginRun(): BatchRun {
-    const { freezes, group, handOver, hotPages, ids } = this.leader;
+    const { freezes, group, handOver, hotPages, ids, writeTimes } = this.leader;
     const { guard, reads } = this;
     this.#enter('running');
     this.runs += 1;
@@ -286,7 +286,7 @@ export class Batch implements RunningBatch {
     this.#coverage = undefined;
     const start = lastOf(group.log);
     const diskFullIn = (slot: Slot) => this.#diskFull ?? handOver.findDiskRefusal(group, slot);
-    const writeSet = new WriteSet({ reads, guard, start, ids, diskFullIn });
+    const writeSet = new WriteSet({ reads, guard, start, ids, writeTimes, diskFullIn });
     const pages = new BatchPages(writeSet, hotPages, freezes);
     this.#run = new BatchRun(this, new BatchKeys(pages, this.leader.merger, this));
     return this.#run;

@@ -27,6 +27,7 @@ import type { CommitCalls } from '../proposals/commit-calls.ts';
 import type { ReplyFinder } from '../proposals/reply-lookup.ts';
 import type { Overlay } from '../write-set/overlay.ts';
 import type { CollectionIds } from '../write-set/write-set.ts';
+import type { WriteTimes } from '../write-set/write-times.ts';
 import type { SlowReads } from './batch-loads.ts';
 import type { LargeTransactions } from './large-transactions.ts';
 
@@ -73,6 +74,7 @@ export interface LeaderState extends BatchDependencies {
   readonly participation: OpenTransactions;
   readonly slowReads: SlowReads;
   readonly waiters: Waiters;
+  readonly writeTimes: WriteTimes;
 }
 
 export function isLeading({ group, term }: LeaderState): boolean {

@@ -48,6 +48,7 @@ import { Pace, type PacedLeader } from '../pacing/pacer.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { type Proposal, waitOf } from '../proposals/proposal.ts';
 import { type EncodedWrites, Overlay } from '../write-set/overlay.ts';
+import { WriteTimes } from '../write-set/write-times.ts';
 import { BATCH_PROPOSALS_MAX, nextBatchSize } from './batch-size.ts';
 import { HeldCommit } from './held-commit.ts';
 import { LoggedBatches } from './logged-batches.ts';
@@ -124,6 +125,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
       freezes: new Freezes(context.clock),
       hotPages: dependencies.allHotPages.open(),
       ids: { last: 0 },
+      writeTimes: new WriteTimes(),
       large: new LargeTransactions({
         context,
         locks,

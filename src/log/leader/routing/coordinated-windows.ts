@@ -3,10 +3,10 @@
 // Such a pipeline keeps its order because its window commits as one transaction.
 
 import type { Slot } from '../../../base/ids.ts';
-import type { Partitioning } from '../../../dynamo/protocol/partitioning.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
+import type { LogContext } from '../log/log-context.ts';
 import type { ClientQueue } from '../proposals/client-queue.ts';
 import { type Proposal, waitOf } from '../proposals/proposal.ts';
 
@@ -16,7 +16,7 @@ const WINDOWS_PER_COMMIT = 3;
 const WINDOW_BYTES = 1024 * 1024;
 
 interface WindowDependencies {
-  readonly context: { readonly partitioning: Partitioning };
+  readonly context: Pick<LogContext, 'partitioning' | 'view'>;
   readonly groups: Groups;
   readonly isAvailable: (proposal: Proposal, group: Group) => boolean;
 }
@@ -41,6 +41,10 @@ export class CoordinatedWindows {
   changesGroupsOften(first: Proposal): boolean {
     if (first.queue.kind !== 'connection' || first.next === undefined) return false;
     if (first.isLarge || !this.#mayCoordinate(first)) return false;
+    // Only a leader can compare the versions of a linearizable keyspace with a cutoff.
+    const { view } = this.#dependencies.context;
+    if (first.issuer.cutoff !== undefined && view.keyspace(first.keyspace).isLinearizable)
+      return false;
     let windowCount = 1;
     let previous = first;
     for (let next: Proposal | undefined = first.next; next !== undefined; next = next.next) {

@@ -18,6 +18,7 @@ import {
 } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { ExecuteReply } from '../../../dynamo/protocol/messages/log-messages.ts';
 import type { Reply, Request } from '../../../dynamo/protocol/messages/messages.ts';
+import { cutoffToSend } from '../../../dynamo/protocol/write-guard.ts';
 import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import { GRACE_MS } from '../../../dynamo/replication/quorum/forwarder.ts';
 import type { LeaderClocks } from '../../../dynamo/replication/quorum/leader-clocks.ts';
@@ -141,7 +142,7 @@ export class Forwarding {
         const ownMax =
           proposal.termMax ??
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
-        const { cutoff } = proposal.issuer;
+        const cutoff = cutoffToSend(proposal.issuer, context.view);
         return { command, stream, leftMs, termMax: ownMax, home, isLarge, cutoff, attempt };
       }),
     );

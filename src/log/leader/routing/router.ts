@@ -26,6 +26,7 @@ import {
   STALE_WRITE,
 } from '../../../dynamo/protocol/write-guard.ts';
 import { carriedBytesOf, transferMs } from '../../../dynamo/replication/load/admission.ts';
+import { isAddition } from '../../../dynamo/replication/replica/change.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
 import { findRefusalOfEntries } from '../execution/disk-health.ts';
@@ -381,7 +382,11 @@ export class Router implements QueueRouter {
     // The node may have been paused during the search for a leader.
     const isResuming = admission.resumption !== undefined;
     const together = proposals.filter((proposal) => {
-      const ruling = judgeDeparture(proposal.issuer, isResuming, view);
+      const { command, issuer, request } = proposal;
+      const onlyAdds =
+        issuer.cutoff !== undefined &&
+        (command.kind === 'write' ? isAddition(command.request) : request.onlyAdds === true);
+      const ruling = judgeDeparture(issuer, { isResuming, onlyAdds }, view);
       if (ruling === 'drop') proposal.finish({ kind: 'failed', error: STALE_WRITE });
       else if (ruling === 'wait' || (isResuming && proposal.queue.isBehindRefusal(proposal)))
         proposal.refuse();

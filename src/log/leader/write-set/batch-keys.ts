@@ -219,7 +219,7 @@ export class BatchKeys {
     const known = this.#current(record);
     const purgedTime = reads.purgedTimeOf(record);
     try {
-      const write = { keyspace, request, issuer, known, onlyAdds, purgedTime };
+      const write = { keyspace, request, issuer, known, onlyAdds, purgedTime, positions: writeSet };
       return context.replica.staleWrites.admit(write, writeSet);
     } catch (error) {
       if (isInTransaction && error instanceof KvorumError) writeSet.failure ??= error;
@@ -276,7 +276,7 @@ export class BatchKeys {
     const { writeSet } = this;
     const known = this.#current(record);
     const author = {
-      nextDot: () => writeSet.nextDot(),
+      nextDot: () => writeSet.nextDotAt(writeSet.timeOf(latestOf(known)?.time ?? 0)),
       nextTime() {
         // The clock must advance in either case, so that it is not behind the new version.
         const time = writeSet.nextTime();

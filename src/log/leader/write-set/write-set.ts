@@ -10,6 +10,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { appendTo } from '../../../base/lists/short-lists.ts';
 import type { Dot } from '../../../dynamo/causality/dot.ts';
+import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { writeObject } from '../../../dynamo/causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../../dynamo/causality/position.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
@@ -21,9 +22,10 @@ import {
 } from '../../../dynamo/protocol/execution.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { RepeatedValue } from '../../../dynamo/protocol/messages/repeated-values.ts';
-import { BACKGROUND, type Issuer } from '../../../dynamo/protocol/write-guard.ts';
+import { BACKGROUND, type Issuer, UNKNOWN_TIME } from '../../../dynamo/protocol/write-guard.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Author } from '../../../dynamo/replication/replica/next-object.ts';
+import type { PositionTimes } from '../../../dynamo/replication/replica/stale-writes.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import type { CollectionId } from '../../../parts/datatypes/envelope.ts';
 import { DirtyNodes } from '../../../parts/datatypes/tree/dirty-nodes.ts';
@@ -32,6 +34,7 @@ import type { BatchRecord } from './batch-record.ts';
 import type { EncodedWrites } from './overlay.ts';
 import type { Reads } from './reads.ts';
 import { UndoLog } from './undo-log.ts';
+import type { WriteTimes } from './write-times.ts';
 
 /** Maximum size of the collections that one transaction creates. */
 const NEW_PAGE_BYTES_MAX = 256 * 1024 * 1024;
@@ -85,11 +88,13 @@ export interface WriteSetOptions {
   /** The last position in the log. */
   readonly start: number;
   readonly ids: CollectionIds;
+  /** Absent in a transaction across groups. */
+  readonly writeTimes?: WriteTimes;
   /** Returns the error for writes that need disk space, if the slot's group has none. */
   readonly diskFullIn: (slot: Slot) => KvorumError | undefined;
 }
 
-export class WriteSet implements Author {
+export class WriteSet implements Author, PositionTimes {
   readonly context: ReplicationContext;
   readonly keyspace: Keyspace;
   readonly reads: Reads;
@@ -130,6 +135,8 @@ export class WriteSet implements Author {
   #halfSaved: Set<CollectionId> | undefined;
 
   readonly #options: WriteSetOptions;
+  /** Defined in a linearizable keyspace, unless the transaction runs across groups. */
+  readonly #writeTimes: WriteTimes | undefined;
   /** The writes since the latest savepoint, and the lengths of both undo logs at that time. */
   #savepoint: { readonly undo: UndoLog; undoLength: number; editCount: number } | undefined;
   /** Counts the checkpoints. A record needs only one undo step between two of them. */
@@ -145,6 +152,8 @@ export class WriteSet implements Author {
     this.nowMs = reads.nowMs();
     this.base = guard.provisional?.start ?? start;
     this.position = this.base;
+    this.#writeTimes = this.keyspace.isLinearizable ? options.writeTimes : undefined;
+    this.#writeTimes?.recordAfter(start, this.context.replica.hybridClock.next());
   }
 
   /** The last position in the log before this write set. */
@@ -288,6 +297,19 @@ export class WriteSet implements Author {
       throw this.fail('makes too many writes');
     this.position += 1;
     return { actor: LOG, counter: this.position };
+  }
+
+  nextDotAt(time: HybridTime): Dot {
+    const dot = this.nextDot();
+    this.#writeTimes?.recordAfter(dot.counter - 1, time);
+    this.#writeTimes?.recordAfter(dot.counter, this.context.replica.hybridClock.next());
+    return dot;
+  }
+
+  timeOf(position: number): HybridTime {
+    // A write with a provisional position has not been acknowledged, and so is no newer value.
+    if (position > this.base && this.#options.guard.provisional !== undefined) return 0;
+    return this.#writeTimes?.timeOf(position) ?? UNKNOWN_TIME;
   }
 
   nextTime(): number {

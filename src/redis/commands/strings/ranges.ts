@@ -10,7 +10,7 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { NOT_AN_INTEGER } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { KEY_EDIT, SEPARABLE, STRING_READ } from '../trait-families.ts';
+import { ADDING_EDIT, KEY_EDIT, SEPARABLE, STRING_READ } from '../trait-families.ts';
 import { longestCommonSubsequence } from './lcs.ts';
 
 const EMPTY = Buffer.alloc(0);
@@ -52,7 +52,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     arity: 3,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
-    traits: { ...KEY_EDIT, growsValue: true },
+    traits: { ...ADDING_EDIT, growsValue: true },
     categories: '@write @string @fast',
     syntax: 'key value',
     summary: 'Appends to the value of a key and returns the new length.',

@@ -55,7 +55,7 @@ export interface SentinelOptions {
 }
 
 interface SentinelDependencies {
-  readonly store: Pick<Store, 'cluster' | 'gate' | 'servers'>;
+  readonly store: Pick<Store, 'cluster' | 'servers'>;
   readonly clock: Clock;
   /** The subscriptions on the Redis port. */
   readonly channels: Channels;
@@ -190,11 +190,9 @@ export class Sentinel {
 
   #buildReport(): SentinelReport {
     const { self, yieldsClients } = this.#readStatus();
-    // A process that was suspended rejects writes for a moment after it has resumed.
-    const hasResumed = this.#dependencies.store.gate.afterStop !== undefined;
     return {
       sender: self,
-      isReady: this.hasQuorum && !hasResumed && !yieldsClients,
+      isReady: this.hasQuorum && !yieldsClients,
       failoverEpoch: this.#failoverEpoch,
       ports: this.listPorts(),
       names: [...this.#learnedNames],

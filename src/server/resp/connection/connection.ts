@@ -19,11 +19,11 @@
 
 import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
-import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
-import { findCutoff } from '../../../dynamo/protocol/write-guard.ts';
+import type { Moment } from '../../../dynamo/protocol/write-guard.ts';
 import type { Reply } from '../../../redis/commands/replies/reply.ts';
 import { newSession, type Session, stopBlocking } from '../../../redis/sessions/session.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
+import { ClientIssuer } from './client-issuer.ts';
 import { closeGracefully } from './close-gracefully.ts';
 import { CommandStarter, type StarterDependencies } from './flow/command-starter.ts';
 import { ConnectionState } from './flow/connection-state.ts';
@@ -68,7 +68,7 @@ export class Connection {
   readonly session: Session;
   readonly #socket: Socket;
   readonly #dependencies: ConnectionDependencies;
-  readonly #issuer = { kind: 'client' as const, cutoff: undefined as HybridTime | undefined };
+  readonly #issuer = new ClientIssuer();
   readonly #state = new ConnectionState();
   readonly #input: RequestInput;
   readonly #starter: CommandStarter;
@@ -259,18 +259,22 @@ export class Connection {
   }
 
   #noteClientEnd(): void {
-    const { clock, store } = this.#dependencies;
+    const { clock } = this.#dependencies;
     const { session } = this;
     if (this.#input.hasClientEnded) return;
     const hasCommands = this.#hasCommandsInFlight || this.#awaitsResumption;
     const awaitsReply = hasCommands && session.replyMode === 'on' && !this.#isWaitingForClient();
     const waitingSinceMs = Math.max(this.#busySinceMs, this.#output.sentMs);
-    this.#issuer.cutoff = findCutoff({
-      ownWallMs: clock.wallMs(),
-      clusterMs: store.wallMs(),
+    this.#issuer.noteEnd({
+      ...this.#describeMoment(),
       waitedMs: awaitsReply ? clock.monotonicMs() - waitingSinceMs : 0,
-      pausedMs: store.gate.pausedMs,
+      hasRunningCommands: this.#hasCommandsInFlight,
     });
+  }
+
+  #describeMoment(): Moment {
+    const { clock, store } = this.#dependencies;
+    return { ownWallMs: clock.wallMs(), clusterMs: store.wallMs(), pausedMs: store.gate.pausedMs };
   }
 
   #receive(chunk: Buffer): void {
@@ -284,6 +288,7 @@ export class Connection {
     const nowMs = this.#dependencies.clock.monotonicMs();
     this.session.lastActiveMs = nowMs;
     if (!this.#hasCommandsInFlight) this.#busySinceMs = nowMs;
+    if (this.#issuer.cutoff !== undefined) this.#issuer.noteInput(this.#isIdle, nowMs);
     this.#redirectGate.release();
     if (this.#redirects.isActive) {
       this.#redirectGate.inspect(chunk, nowMs - this.#input.newestMs, this.#isIdle);
@@ -305,9 +310,10 @@ export class Connection {
 
   /** Returns whether the node is resuming from a pause or a sleep. If so, the input runs later. */
   #awaitResumption(): boolean {
-    const { store } = this.#dependencies;
+    const { clock, store } = this.#dependencies;
     const resumption = store.gate.resumption ?? store.clockInquiry;
     if (resumption === undefined) return false;
+    this.#issuer.noteResumption(this.#describeMoment(), clock.monotonicMs());
     if (this.#awaitsResumption) return true;
     this.#awaitsResumption = true;
     void resumption.then(() => {

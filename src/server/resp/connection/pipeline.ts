@@ -274,7 +274,7 @@ export class Pipeline {
       findStandaloneRejection(found, args, this.#dependencies) ??
       findRejection(found, args, this.#dependencies.isReady() || mayWait(spec)) ??
       (spec && this.#dependencies.redirects?.check(spec, args)) ??
-      (isOverdue ? this.#overloadReply(spec, args) : undefined);
+      (isOverdue ? this.#overloadReply(spec) : undefined);
     if (spec === undefined || rejection !== undefined) {
       if (spec !== undefined) callsOf(server.counters, spec).rejected += 1;
       if (reservedBytes > 0) this.#dependencies.commandMemory.take(-reservedBytes);
@@ -371,10 +371,8 @@ export class Pipeline {
    * Returns the error for an overdue command if the node is overloaded. The command is rejected
    * before it enters the command order.
    */
-  #overloadReply(command: ServerCommand | undefined, args: readonly Buffer[]): Reply | undefined {
+  #overloadReply(command: ServerCommand | undefined): Reply | undefined {
     const { gate } = this.#dependencies.store;
-    // After a pause of the process, a blocking command waits instead (blocking-commands.ts).
-    if (!this.#isQueueing && command?.traits.mayBlock?.(args) && gate.afterStop) return undefined;
     const kind = command && admissionClassOf(command);
     const why = kind && gate.refusal(kind);
     return why && replyOfRefusal(why);

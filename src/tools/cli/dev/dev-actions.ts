@@ -105,7 +105,7 @@ async function waitForEffect(cluster: DevCluster, added: string | undefined): Pr
     const timeout = sleep(POLL_TIMEOUT_MS, undefined, { ref: false });
     const observation = await Promise.race([cluster.update(name), timeout]);
     if (observation === undefined) return `${name} does not respond`;
-    if (observation.isResuming) return `${name} still rejects writes after a pause`;
+    if (observation.isResuming) return `${name} is still resuming from a pause`;
     if (added !== undefined && (observation.isMigrating || !(added in observation.liveness))) {
       return `${added} is still receiving its keys`;
     }

@@ -22,7 +22,7 @@ export interface NodeObservation {
   readonly liveness: Readonly<Record<string, boolean>>;
   /** Whether a member is joining or slots are migrating. */
   readonly isMigrating: boolean;
-  /** Whether the node rejects writes, because they may have waited through its pause. */
+  /** Whether the node holds commands back, because they may have waited through its pause. */
   readonly isResuming: boolean;
 }
 
@@ -65,6 +65,6 @@ function observe({ cluster, gate, topology }: Node): NodeObservation {
   return {
     liveness: Object.fromEntries(members.map(({ name, isAlive }) => [name, isAlive])),
     isMigrating: isJoining || topology.placement.moving !== undefined,
-    isResuming: gate.afterStop !== undefined,
+    isResuming: gate.resumption !== undefined,
   };
 }

@@ -15,6 +15,7 @@ interface Freeze {
   readonly pipeline: readonly string[];
   /** The commands that another client runs on another node during the freeze. */
   readonly meanwhile?: readonly string[];
+  readonly freezeMs?: number;
 }
 
 async function start(size: number, options: RedisClusterOptions = {}): Promise<QueueScenario> {
@@ -28,7 +29,10 @@ function countDrops({ cluster }: QueueScenario): number {
 }
 
 /** Returns the replies to the pipeline, with STALE for a dropped write. */
-async function sendAndEnd(s: QueueScenario, { frozen, meanwhile = [], pipeline }: Freeze) {
+async function sendAndEnd(
+  s: QueueScenario,
+  { freezeMs = 2_100, frozen, meanwhile = [], pipeline }: Freeze,
+) {
   await s.world.runFor(2_500);
   const client = await s.connect(frozen, 'PING');
   s.world.node(frozen).pause();
@@ -39,13 +43,16 @@ async function sendAndEnd(s: QueueScenario, { frozen, meanwhile = [], pipeline }
     const holders = s.cluster.holders(`0/${command.split(' ')[1]}`);
     return s.startPipeline(holders.find((name) => name !== frozen) as string, command);
   });
-  await s.world.runFor(2_000);
+  await s.world.runFor(freezeMs - 100);
   for (const reply of (await s.world.settle(Promise.all(others))).flat()) {
     ok(!(reply instanceof ReplyError), JSON.stringify(reply));
   }
   s.world.node(frozen).resume();
-  const isStale = (reply: Value) => reply instanceof ReplyError && /STALE_WRITE/.test(reply.text);
-  return (await s.world.settle(replies)).map((reply) => (isStale(reply) ? STALE : reply));
+  return (await s.world.settle(replies)).map(markStale);
+}
+
+function markStale(reply: Value): Value {
+  return reply instanceof ReplyError && /STALE_WRITE/.test(reply.text) ? STALE : reply;
 }
 
 function repeat<Item>(count: number, itemAt: (index: number) => Item): Item[] {
@@ -70,6 +77,8 @@ const OWN_WRITES: readonly (readonly [command: string, reply: Value])[] = [
   ["EVAL redis.call('SET',KEYS[1],4) 1 b", null],
   ['MGET k a b c d old', ['last', '3', '4', null, '2', null]],
 ];
+
+const LINEARIZABLE = { keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true }] };
 
 const SHAPES: Record<string, readonly [size: number, RedisClusterOptions]> = {
   'three nodes': [3, {}],
@@ -169,11 +178,118 @@ test('a pipeline that a freeze interrupts is not stopped by its running writes',
   }
 });
 
-test('in a linearizable keyspace, every existing value counts as newer', async () => {
-  const s = await start(3, { keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true }] });
-  await s.pipeline('n1', 'SET k first', 'RPUSH list first');
-  const pipeline = ['SET k old', 'SET free old', 'RPUSH list old'];
-  deepEqual(await sendAndEnd(s, { frozen: 'n3', pipeline }), [STALE, 'OK', 2]);
+test('in a linearizable keyspace, only a value from the time of the freeze is newer', async () => {
+  const s = await start(3, LINEARIZABLE);
+  // One of the nodes is the leader, which is replaced during its freeze.
+  for (const frozen of s.cluster.names) {
+    await s.pipeline('n2', 'SET k first', 'SET old first');
+    const own = await sendAndEnd(s, { frozen, pipeline: OWN_WRITES.map(([command]) => command) });
+    deepEqual(
+      own,
+      OWN_WRITES.map(([, reply]) => reply),
+      frozen,
+    );
+    const replies = await sendAndEnd(s, {
+      frozen,
+      meanwhile: ['SET k new', 'RPUSH list new'],
+      pipeline: ['SET k old', 'SET a old', 'RPUSH list old', 'DEL list'],
+      freezeMs: 4_000,
+    });
+    deepEqual(replies, [STALE, 'OK', 4, STALE], frozen);
+  }
+});
+
+test('a pipeline over several groups of a linearizable keyspace rewrites its keys', async () => {
+  const s = await start(5, LINEARIZABLE);
+  const pipeline = repeat(60, (index) => `HSET hash${index % 20} f ${index}`);
+  await s.pipeline('n1', ...pipeline);
+  const replies = await sendAndEnd(s, { frozen: 'n5', pipeline, meanwhile: ['HSET hash7 f new'] });
+  deepEqual(
+    replies,
+    repeat(60, (index) => (index % 20 === 7 ? STALE : 0)),
+  );
+});
+
+test('a slow pipeline that ends without a freeze rewrites its keys', async () => {
+  const s = await start(3);
+  for (const name of s.cluster.names)
+    s.world.node(name).directory.setPace({ syncMs: 40, readMs: 0 });
+  const client = await s.connect('n2', 'PING');
+  const rounds = repeat(1_000, () => [
+    ['SET', 'k', 1, 'NX'],
+    ['SET', 'k', 2],
+    ['DEL', 'k'],
+  ]);
+  let isAnswered = false;
+  const replies = client.sendTogether(rounds.flat()).finally(() => (isAnswered = true));
+  await s.world.runFor(1_500);
+  ok(!isAnswered);
+  client.endInput();
+  deepEqual(await s.world.settle(replies), repeat(1_000, () => ['OK', 'OK', 1]).flat());
+});
+
+test('a half-closed pipeline runs to its end after a long freeze', async () => {
+  const s = await start(3);
+  await s.pipeline('n2', 'SET k first', 'SET old first');
+  const pipeline = OWN_WRITES.map(([command]) => command);
+  deepEqual(
+    await sendAndEnd(s, { frozen: 'n1', pipeline, freezeMs: 6_000 }),
+    OWN_WRITES.map(([, reply]) => reply),
+  );
+});
+
+test('after a long freeze, an open connection is served but overwrites nothing newer', async () => {
+  const s = await start(3);
+  const [client, worker, idle, gone] = [
+    await s.connect('n3', 'SET k first'),
+    await s.connect('n3', 'RPUSH kept job'),
+    await s.connect('n3', 'PING'),
+    await s.connect('n3', 'PING'),
+  ];
+  s.world.node('n3').pause();
+  const pipeline = ['SET k old', 'SET free 1', 'SET free 2', 'INCR n'];
+  const replies = client.sendTogether(pipeline.map((command) => command.split(' ')));
+  const job = worker.send('BLPOP', 'jobs', 0);
+  void gone.send('BLPOP', 'kept', 0);
+  await s.world.runFor(1_000);
+  gone.close();
+  await s.pipeline('n1', 'SET k new', 'SET other new', 'INCR n', 'RPUSH jobs job');
+  await s.world.runFor(5_000);
+  s.world.node('n3').resume();
+  deepEqual((await s.world.settle(replies)).map(markStale), [STALE, 'OK', 'OK', 2]);
+  deepEqual(await s.world.settle(job), ['jobs', 'job']);
+  deepEqual(await s.pipeline('n1', 'MGET k free', 'LLEN kept'), [['new', '2'], 1]);
+  equal(await s.send(client, 'SET', 'k', 'again'), 'OK');
+  equal(await s.send(idle, 'SET', 'other', 'again'), 'OK');
+  deepEqual(await s.run('n1', 'MGET k other'), ['again', 'again']);
+});
+
+test('a write on its way to a distant leader does not stop the rest of its pipeline', async () => {
+  const s = await start(3);
+  const client = await s.connect('n2', 'HSET hash first v');
+  s.world.network.setLink('n2', 'n1', { delayMsMin: 150 });
+  const replies = client.sendTogether(repeat(2_000, (field) => ['HSET', 'hash', field, 'v']));
+  await s.world.runFor(200);
+  s.world.node('n2').pause();
+  client.endInput();
+  await s.world.runFor(1_200);
+  s.world.network.setLink('n2', 'n1', { delayMsMin: 0.1 });
+  s.world.node('n2').resume();
+  deepEqual(new Set((await s.world.settle(replies)).map(markStale)), new Set([1]));
+});
+
+test('a slow pipeline that rewrites its keys is not stopped by a freeze or by purges', async () => {
+  const s = await start(3);
+  // Each round leaves a tombstone in the slot, and writes a new key twice.
+  const pipeline = repeat(300, (round) => [
+    `SET {a}${round} 1 NX`,
+    `SET {a}${round} 2`,
+    `DEL {a}${round}`,
+  ]).flat();
+  for (const name of s.cluster.names)
+    s.world.node(name).directory.setPace({ syncMs: 40, readMs: 0 });
+  const replies = await sendAndEnd(s, { frozen: 'n2', pipeline });
+  deepEqual(replies, repeat(300, () => ['OK', 'OK', 1]).flat());
 });
 
 test('beside a member that knows no cutoff, a write with a cutoff stays on its node', async () => {
@@ -182,4 +298,12 @@ test('beside a member that knows no cutoff, a write with a cutoff stays on its n
   const replies = await sendAndEnd(s, { frozen: 'n3', pipeline, meanwhile: ['SET k new'] });
   deepEqual(replies, ['OK', STALE]);
   equal(await s.run('n1', 'GET k'), 'new');
+});
+
+test('beside a member that knows no cutoff, writes that only add leave their node', async () => {
+  const s = await start(5, { release: 5 });
+  for (const [index, frozen] of s.cluster.names.entries()) {
+    const pipeline = ['RPUSH {a}list x', 'INCR {a}n', 'HINCRBY {a}hash f 1', 'APPEND {a}text x'];
+    deepEqual(await sendAndEnd(s, { frozen, pipeline }), Array(4).fill(index + 1), frozen);
+  }
 });

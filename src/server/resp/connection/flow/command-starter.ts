@@ -209,7 +209,7 @@ export class CommandStarter implements Waiter {
   #parseMore(): boolean {
     const chunk = this.#input.shift();
     if (chunk === undefined) return false;
-    this.#isRejecting = this.#dependencies.store.gate.afterStop !== undefined;
+    this.#isRejecting = false;
     this.#parser.push(chunk);
     return true;
   }
