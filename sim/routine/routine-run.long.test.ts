@@ -1,0 +1,23 @@
+// Clients notice no routine event. Each event happens once, in a cluster of three or of six nodes.
+// KVORUM_FUZZ=2 tries each event on both.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { isThorough } from '../../test/support/inputs/test-repeats.ts';
+import { EVENTS } from './events/events.ts';
+import { formatReport } from './routine-command.ts';
+import { runRoutine } from './routine-run.ts';
+
+const RUNS = 4;
+
+for (let index = 0; index < (isThorough ? 2 * RUNS : RUNS); index++) {
+  const seed = index + 1;
+  const nodes = (index + Math.floor(index / RUNS)) % 2 === 0 ? 3 : 6;
+  const events = Object.keys(EVENTS).filter((_, row) => row % RUNS === index % RUNS);
+  test(`clients notice no routine event, seed ${seed}`, async () => {
+    const report = await runRoutine(seed, { nodes, events });
+    equal(report.findings.length, 0, formatReport(report));
+    deepEqual(report.completedEvents, events);
+    ok(report.streams > 100 * events.length, `only ${report.streams} streams were checked`);
+  });
+}
