@@ -212,3 +212,68 @@ test('fields expire on time although their first primary has missed them', async
   await s.world.runFor(2_500);
   deepEqual(subscriber.pushes.map((push) => push[2]).sort(), keys.sort());
 });
+
+test('each hash reports its expired field although the leader stops', async () => {
+  const s = await QueueScenario.start(3, { server: { notifyKeyspaceEvents: 'Eh' } });
+  const subscriber = await s.connect(HOME, 'SUBSCRIBE __keyevent@0__:hexpired');
+  const keys = Array.from({ length: 100 }, (_, at) => `hash:${at}`);
+  const writes = keys.map((key, at) => `HSETEX ${key} PX ${500 + 10 * at} FIELDS 1 name value`);
+  await s.pipeline(HOME, ...writes);
+  // With slow links, the leader always has expiries that are not committed yet.
+  s.world.network.setQuality({ delayMsMin: 30, delayMsMean: 35 });
+  await s.world.runFor(800);
+  await s.world.settle(s.cluster.stop('n1'));
+  await s.world.runFor(5_000);
+  deepEqual(subscriber.pushes.map((push) => push[2]).sort(), keys.sort());
+  equal(subscriber.isClosed, false);
+});
+
+const SHAPES: Record<string, Partial<Routine>> = {
+  'a single node': { size: 1 },
+  'one replica': { keyspaces: [{ ...DEFAULT_KEYSPACE, n: 1, r: 1, w: 1 }] },
+  'two replicas': { keyspaces: [{ ...DEFAULT_KEYSPACE, n: 2, r: 1, w: 2 }] },
+  'two replicas, of which one stops': {
+    keyspaces: [{ ...DEFAULT_KEYSPACE, n: 2, r: 1, w: 2 }],
+    run: (s) => s.world.settle(s.cluster.stop('n2')),
+  },
+  'five nodes, of which one stops and one is full': {
+    size: 5,
+    async run(s) {
+      await fillWithWrites(s, ['n2']);
+      await s.world.settle(s.cluster.stop('n3'));
+    },
+  },
+  'full disks on all nodes': { run: (s) => fillWithWrites(s, s.cluster.names) },
+};
+
+/** Limits the disks to their content, and writes until the nodes notice that. */
+async function fillWithWrites(s: QueueScenario, nodes: readonly string[]): Promise<void> {
+  for (const node of nodes) {
+    const { directory } = s.world.node(node);
+    directory.setCapacity(directory.usedBytes());
+  }
+  const isOpen = (node: string) => s.cluster.node(node)?.metrics().engine.state === 'open';
+  for (let at = 0; nodes.some(isOpen); at++) {
+    void s.cluster.connect('n1').send('SET', `filler:${at}`, 'x'.repeat(10_000));
+    await s.world.runFor(200);
+  }
+}
+
+for (const [name, { run, size = 3, ...options }] of Object.entries(SHAPES)) {
+  test(`each expiry is reported once with ${name}`, async () => {
+    const ttlMs = 8_000;
+    const s = await QueueScenario.start(size, {
+      server: { notifyKeyspaceEvents: 'Ex' },
+      ...options,
+    });
+    const subscriber = await s.connect('n1', 'SUBSCRIBE __keyevent@0__:expired');
+    const keys = Array.from({ length: 40 }, (_, at) => `key:${at}`);
+    await s.pipeline('n1', ...keys.map((key) => `SET ${key} 1 PX ${ttlMs}`));
+    await s.world.runFor(100);
+    await run?.(s);
+    deepEqual([...subscriber.pushes], []);
+    await s.world.runFor(ttlMs + 1_000);
+    deepEqual(subscriber.pushes.map((push) => push[2]).sort(), keys.sort());
+    equal(subscriber.isClosed, false);
+  });
+}

@@ -4,6 +4,7 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { type RedisClient, ReplyError, type Word } from '../../../../cluster/redis-client.ts';
+import { CacheScenario, KEY_BYTES, keysNamed } from '../../../../scenarios/test-cache-scenario.ts';
 import { QueueScenario } from '../../../../scenarios/test-queue-scenario.ts';
 
 const COUNT = "local n = redis.call('INCR', KEYS[1]) redis.call('PUBLISH', 'count', n) return n";
@@ -177,4 +178,26 @@ test('a node that has left disconnects its subscribers, which no other node send
   await s.run('n3', 'PUBLISH news second');
   await s.world.runFor(1_000);
   deepEqual([subscriber.pushes, subscriber.isClosed, idle.isClosed], [[], true, true]);
+});
+
+test('each evicted key is reported although its leader stops meanwhile', async () => {
+  const s = await CacheScenario.begin({ server: { notifyKeyspaceEvents: 'Ee' } });
+  const subscriber = await s.connect('n3', 'SUBSCRIBE __keyevent@0__:evicted');
+  const keys = keysNamed('a', 1_000);
+  await s.write('n3', keys);
+  s.world.network.setQuality({ delayMsMin: 30, delayMsMean: 35 });
+  await s.configure('n3', 'maxmemory-policy', 'allkeys-random', 'maxmemory', 50 * KEY_BYTES);
+  await s.world.runUntil(() => subscriber.pushes.length > 0);
+  const countBefore = subscriber.pushes.length;
+  await s.world.settle(s.cluster.stop('n1'));
+  await s.world.runFor(10_000);
+  const left = new Set(await s.existingKeys(keys));
+  const evicted = keys.filter((key) => !left.has(key));
+  ok(countBefore < evicted.length / 2, 'the node has stopped during the evictions');
+  const reported = Map.groupBy(subscriber.pushes, (push) => push[2]);
+  deepEqual(
+    evicted.filter((key) => reported.get(key)?.length !== 1),
+    [],
+  );
+  ok(!subscriber.isClosed);
 });

@@ -59,7 +59,9 @@ export class FieldExpirer {
   readonly #memory: IndexMemory = { bytes: 0, ampleBytes: 0 };
   readonly #key = new ByteSpan();
   /** Undefined before start() and after close(). */
-  #leader: { readonly submit: RunOnPages; readonly onExpiry: FieldExpiryListener } | undefined;
+  #submit: RunOnPages | undefined;
+  /** Stays set after close(), because a leader that stops still commits its open batches. */
+  #onExpiry: FieldExpiryListener | undefined;
   /** Stays set while a check runs. */
   #timer: Timer | undefined;
   #isScanning = false;
@@ -84,18 +86,19 @@ export class FieldExpirer {
   }
 
   start(submit: RunOnPages, onExpiry: FieldExpiryListener): void {
-    this.#leader = { submit, onExpiry };
+    this.#submit = submit;
+    this.#onExpiry = onExpiry;
     this.#checkLater();
   }
 
   close(): void {
-    this.#leader = undefined;
+    this.#submit = undefined;
     this.#timer?.cancel();
   }
 
   /** Reports, for keyspace events, an expiry that this node has committed as the leader. */
   report(at: KeyAt, expiry: FieldExpiry, rank: Rank): void {
-    this.#leader?.onExpiry(at, expiry, rank);
+    this.#onExpiry?.(at, expiry, rank);
   }
 
   /** Returns the flag that must be written together with an object, if any. */
@@ -167,7 +170,7 @@ export class FieldExpirer {
   }
 
   #checkLater(): void {
-    if (this.#leader === undefined || this.#slots.size === 0) return;
+    if (this.#submit === undefined || this.#slots.size === 0) return;
     this.#timer ??= this.#context.clock.after(TICK_MS, async () => {
       await this.#check();
       this.#timer = undefined;
@@ -213,7 +216,7 @@ export class FieldExpirer {
   /** Expires the fields of a key that has left the index, and puts it back if it needs that. */
   async #visit(slot: FlaggedSlot, key: Buffer): Promise<void> {
     const { engine, log, view } = this.#context;
-    if (this.#leader === undefined) return;
+    if (this.#submit === undefined) return;
     const at = { keyspace: slot.keyspace, slot: slot.slot, key };
     const { writes } = slot;
     try {
@@ -236,16 +239,16 @@ export class FieldExpirer {
   async #expire(at: KeyAt, dueMs: number): Promise<boolean> {
     const { view } = this.#context;
     const { key, keyspace, slot } = at;
-    const leader = this.#leader;
+    const submit = this.#submit;
     const configured = view.keyspace(keyspace, slot);
     // A time of 0 stands for fields that have expired already, and only wait to be freed.
     const isOverdue = dueMs !== 0 && dueMs + RETRY_MS <= view.wallMs();
     const isFirst = view.firstLivePrimary(configured, slot) === view.self;
     const isCurrent =
       view.primaries(configured, slot).includes(view.self) && !view.rejectsWrites(view.self);
-    if (leader === undefined || !(isFirst || (isOverdue && isCurrent))) return false;
+    if (submit === undefined || !(isFirst || (isOverdue && isCurrent))) return false;
     const command = { kind: 'pages', slot, task: { kind: 'expire', key } } as const;
-    const [result] = await leader.submit(keyspace, command);
+    const [result] = await submit(keyspace, command);
     return FIELD_EXPIRIES[result as number] !== 'unchanged';
   }
 
@@ -253,7 +256,7 @@ export class FieldExpirer {
     const { log, view } = this.#context;
     this.#isScanning = true;
     for (const slot of slots) {
-      if (this.#leader === undefined) break;
+      if (this.#submit === undefined) break;
       try {
         await this.#scan(slot);
       } catch (error) {
