@@ -53,6 +53,17 @@ test('many similar channels do not widen to other channels', () => {
   equal(coversChannel(topics, 'shardChannels', 'news'), false);
 });
 
+test('numbered channels widen only to their own prefix, also beside many other channels', () => {
+  const others = Array.from('abcdefghijkmnopqrstuvwxyz', (letter) => `${letter}-updates`);
+  const locks = Array.from({ length: 5_000 }, (_, index) => `lock:${100_000 + index}`);
+  const topics = topicsOf([...others, ...locks]);
+  const names = ['chat', 'lock:free', 'lock:105000', 'lock:199999'];
+  deepEqual(
+    names.map((name) => coversChannel(topics, 'channels', name)),
+    [false, false, true, true],
+  );
+});
+
 test('a prefix affects only the patterns that can match a channel of its family', () => {
   const events = [topicOfPrefix('channels', '__keyevent@0__:')];
   const expected = {

@@ -28,6 +28,8 @@ export type Topics = readonly Topic[];
 
 /** Each batch of messages lists the active topics, so their number and length are limited. */
 export const FAMILY_TOPICS_MAX = 32;
+/** The number of pairs that are merged when a family has too many topics. */
+const MERGES_MAX = 8;
 const TEXT_LENGTH_MAX = 200;
 const EVENT_PREFIX = '__key';
 const KEY_PREFIX = '__keyspace@';
@@ -76,11 +78,11 @@ export function scopeOf({ family }: Topic): ChannelScope {
 
 /** Returns topics that also cover `added`. The result is `topics` itself if they already do. */
 export function addTopic(topics: Topics, added: Topic): Topics {
-  if (coversTopic(topics, added)) return topics;
-  const all = [...topics.filter((each) => !covers(added, each)), added];
+  const all = insert(topics, added);
+  if (all === topics) return topics;
   const family = all.filter((each) => each.family === added.family);
   if (family.length <= FAMILY_TOPICS_MAX) return all;
-  return [...all.filter((each) => each.family !== added.family), ...halve(family)];
+  return [...all.filter((each) => each.family !== added.family), ...widen(family)];
 }
 
 export function addTopics(topics: Topics, added: Topics): Topics {
@@ -116,6 +118,12 @@ function familyOf(scope: ChannelScope, name: string): Family {
   return name.endsWith(EXPIRY_SUFFIX) ? 'expiries' : 'events';
 }
 
+/** Adds a topic without a limit. Returns `topics` itself if they already cover it. */
+function insert(topics: Topics, added: Topic): Topics {
+  if (coversTopic(topics, added)) return topics;
+  return [...topics.filter((each) => !covers(added, each)), added];
+}
+
 function covers(wide: Topic, narrow: Topic): boolean {
   if (wide.family !== narrow.family) return false;
   if (wide.isPrefix) return narrow.text.startsWith(wide.text);
@@ -123,22 +131,21 @@ function covers(wide: Topic, narrow: Topic): boolean {
 }
 
 /**
- * Reduces the topics of one family to at most half as many. In sorted order, it merges the
- * neighbors whose common prefix is at least as long as the median.
+ * Reduces the topics of one family, by replacing the most similar neighbors with their common
+ * prefix. It keeps only the first digit of a final number, so that it covers the next ids too.
  */
-function halve(topics: Topics): Topics {
+function widen(topics: Topics): Topics {
   const sorted = topics.toSorted((a, b) => (a.text < b.text ? -1 : 1));
-  const lengths = sorted.slice(1).map((each, at) => countCommon(sorted[at] as Topic, each));
-  const median = lengths.toSorted((a, b) => a - b)[(lengths.length >> 1) - 1] as number;
-  const merged = sorted.slice(0, 1);
-  for (const [at, length] of lengths.entries()) {
-    if (length < median) merged.push(sorted[at + 1] as Topic);
-    else {
-      const { family, text } = merged.pop() as Topic;
-      merged.push({ family, text: text.slice(0, length), isPrefix: true });
-    }
+  const pairs = sorted.slice(1).map((topic, at) => {
+    return { topic, length: countCommon(sorted[at] as Topic, topic) };
+  });
+  const similar = pairs.filter(({ length }) => length > 0).sort((a, b) => b.length - a.length);
+  let widened = topics;
+  for (const { length, topic } of (similar.length > 0 ? similar : pairs).slice(0, MERGES_MAX)) {
+    const text = topic.text.slice(0, length).replace(/(?<=\d)\d+$/, '');
+    widened = insert(widened, { family: topic.family, text, isPrefix: true });
   }
-  return merged;
+  return widened;
 }
 
 /** Returns the length of the common prefix of two topics. */
