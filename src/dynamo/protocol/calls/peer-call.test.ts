@@ -19,6 +19,7 @@ import {
   CONFIRM,
   DELIVER,
   DELIVER_WITH_TOPIC_BITS,
+  FETCH_ANNOUNCEMENT,
 } from '../../../redis/services/pubsub/delivery-calls.ts';
 import { RELAY } from '../../../redis/services/pubsub/detours.ts';
 import {
@@ -226,6 +227,11 @@ const SAMPLES = {
       '71 00000000 00000000 ac02 02 0103 0102016201 04 0100016100 00 00 61',
     ],
     [{ isAccepted: true, counts: [0, 300] }, '01 00 ac02'],
+  ),
+  'fetch-announcement': sample(
+    FETCH_ANNOUNCEMENT,
+    [{ sender: 0, run: 0 }, '72 00000000 00000000'],
+    [{ topics: [{ family: 'keys', text: 'b', isPrefix: true }], ageMs: 300 }, '0102016201 ac02'],
   ),
   'confirm-messages': sample(
     CONFIRM,

@@ -51,6 +51,7 @@ export const CALL_KINDS = {
   'confirm-messages': 111,
   'relay-call': 112,
   'deliver-batch': 113,
+  'fetch-announcement': 114,
 } as const;
 
 export type CallName = keyof typeof CALL_KINDS;

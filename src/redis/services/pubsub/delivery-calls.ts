@@ -26,11 +26,14 @@ import {
   type Topics,
 } from './topics.ts';
 
-export interface Batch {
+export interface SenderRun {
   /** The node number of the sender. */
   readonly sender: number;
   /** A random number that identifies this run of the sender's process. */
   readonly run: number;
+}
+
+export interface Batch extends SenderRun {
   /** The sequence number of the batch among those from this run to this receiver. */
   readonly number: number;
   /** The number of the oldest batch that the sender can still repeat. */
@@ -109,6 +112,12 @@ function createCodecs(topics: Codec<Topics>, droppedTopics: Codec<Topics>) {
   const response = record<BatchReceipt>({ isAccepted: BOOLEAN, counts: repeated(VARINT) });
   return { request, response };
 }
+
+/** Responds with the active topics in the last batch from a run, and the age of that batch. */
+export const FETCH_ANNOUNCEMENT = new PeerCall('fetch-announcement', {
+  request: record<SenderRun>({ sender: U32, run: U32 }),
+  response: record<{ topics: Topics; ageMs: number }>({ topics: TOPICS, ageMs: VARINT }),
+});
 
 /** Responds when the commands that are open in these slots have sent their publications. */
 export const CONFIRM = new PeerCall('confirm-messages', {

@@ -3,7 +3,8 @@
 //
 // - They deliver a publication only after the commands that were open in its slots (inbox.ts).
 // - If this node dies, the messages of these commands are lost. So each batch names the topics that
-//   are _active_ here, and the subscribers of other topics stay connected (sources.ts).
+//   are _active_ here, and the subscribers of other topics stay connected (sources.ts). If a new
+//   topic may have a subscriber, all nodes get a batch in the command's tick (announcements.ts).
 
 import type { Clock, Timer } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
@@ -38,8 +39,12 @@ const REVIEW_MS = 500;
 /** The time within which the other nodes take over the reports of expired keys. */
 const TAKEOVER_MS = { death: 5_000, stop: 500 };
 
-/** Called when the active topics have changed, with `used` if they have only grown to cover it. */
-type ActivityListener = (used?: Topics) => void;
+interface Announcer {
+  /** Whether another node may have a subscriber of one of the topics. */
+  mayHaveSubscriber(topics: Topics): boolean;
+  /** Sends the active topics to all other nodes at the end of the tick. */
+  announce(): void;
+}
 
 interface Progress {
   /** The slot of each declared key. It is computed on first use. */
@@ -52,18 +57,20 @@ export class OpenCommands {
   activeTopics = NO_TOPICS;
   readonly #store: Pick<Store, 'get' | 'servers'>;
   readonly #clock: Clock;
-  readonly #onActivity: ActivityListener;
+  readonly #announcer: Announcer;
   readonly #commands = new Map<OpenCommand, Progress | undefined>();
   /** The topics that have been used since the last review. */
   #usedTopics = NO_TOPICS;
+  /** The part of the active topics that has been sent to all nodes. */
+  #announcedTopics = NO_TOPICS;
   #timer: Timer | undefined;
   #expiryTopics = NO_TOPICS;
   #isStopped = false;
 
-  constructor(store: Pick<Store, 'get' | 'servers'>, clock: Clock, onActivity: ActivityListener) {
+  constructor(store: Pick<Store, 'get' | 'servers'>, clock: Clock, announcer: Announcer) {
     this.#store = store;
     this.#clock = clock;
-    this.#onActivity = onActivity;
+    this.#announcer = announcer;
   }
 
   /** Sets the topics on which this node reports expired keys. */
@@ -91,8 +98,10 @@ export class OpenCommands {
   noteUse(topics: Topics): void {
     if (topics.length === 0 || this.#isStopped) return;
     this.#usedTopics = addTopics(this.#usedTopics, topics);
-    this.#setActive(addTopics(this.activeTopics, topics), topics);
     this.#reviewLater();
+    if (coversAll(this.#announcedTopics, topics)) return;
+    this.activeTopics = addTopics(this.activeTopics, topics);
+    if (this.#announcer.mayHaveSubscriber(topics)) this.#announce();
   }
 
   /** Leaves only the topics active on which the stop of this node can lose a message. */
@@ -229,11 +238,17 @@ export class OpenCommands {
     });
   }
 
-  #setActive(topics: Topics, used?: Topics): void {
-    const active = this.activeTopics;
-    if (topics === active || (coversAll(topics, active) && coversAll(active, topics))) return;
+  #setActive(topics: Topics): void {
+    // A single node may have got all active topics, together with a message.
+    const isKnown =
+      coversAll(this.#announcedTopics, topics) && coversAll(topics, this.activeTopics);
     this.activeTopics = topics;
-    this.#onActivity(used);
+    if (!isKnown) this.#announce();
+  }
+
+  #announce(): void {
+    this.#announcedTopics = this.activeTopics;
+    this.#announcer.announce();
   }
 }
 

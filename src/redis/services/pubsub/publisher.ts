@@ -63,9 +63,11 @@ export class Publisher {
     const detours = new Detours(servers, clock);
     const tickEnd = new TickEndQueue<OutgoingStream>(clock, (stream) => stream.flush());
     const { channels, remoteSubscribers } = dependencies;
-    const openCommands = new OpenCommands(store, clock, (used) => {
-      const nodes = used === undefined ? servers.others : remoteSubscribers.routeTopics(used);
-      for (const node of nodes) this.#streamTo(node).requireBatch();
+    const openCommands = new OpenCommands(store, clock, {
+      mayHaveSubscriber: (topics) => remoteSubscribers.mayReceiveAny(topics),
+      announce: () => {
+        for (const node of servers.others) this.#streamTo(node).requireBatch();
+      },
     });
     remoteSubscribers.onRevocation = (node) => this.#announceTopics(this.#streamTo(node));
     const disconnect = (listener: Listener) => dependencies.disconnectSubscriber(listener);

@@ -59,9 +59,9 @@ export class RemoteSubscribers {
     return this.#selectNodes((summary) => summary.mayReceive(destination));
   }
 
-  /** Like route(), for a message on any of the topics. */
-  routeTopics(topics: Topics): number[] {
-    return this.#selectNodes((summary) => summary.mayReceiveAny(topics));
+  /** Whether a message on one of the topics may have a receiver on another node. */
+  mayReceiveAny(topics: Topics): boolean {
+    return this.#selectNodes((summary) => summary.mayReceiveAny(topics)).length > 0;
   }
 
   /**

@@ -12,6 +12,7 @@
 import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
+import { Announcements } from './announcements.ts';
 import {
   type Batch,
   CONFIRM,
@@ -21,7 +22,7 @@ import {
 } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
 import { decodePublications, type Publication } from './publication.ts';
-import { ALL_TOPICS, NO_TOPICS, type Topics } from './topics.ts';
+import { ALL_TOPICS, addTopics, coversTopic, NO_TOPICS, type Topics } from './topics.ts';
 
 export interface SourceListener {
   /** Takes a publication that has arrived. Returns its number of receivers, if it is counted. */
@@ -31,6 +32,7 @@ export interface SourceListener {
 }
 
 interface Source {
+  readonly node: number;
   /** Identifies the current run of the sender's process; undefined until a batch has arrived. */
   run: number | undefined;
   acceptedNumber: number;
@@ -40,6 +42,8 @@ interface Source {
   confirmedMs: number;
   /** Whether the end of the sender's run is already handled: announced, or reported as a loss. */
   hasEnded: boolean;
+  /** Whether the other nodes were asked for the sender's topics after it was last heard. */
+  hasAskedOthers: boolean;
   /**
    * Set if the last confirmation has not come in time, to how the node was seen then. Nothing waits
    * for such a node, unless it was down and has returned.
@@ -72,6 +76,7 @@ export class Sources {
   readonly #clock: Clock;
   readonly #detours: Detours;
   readonly #listener: SourceListener;
+  readonly #announcements: Announcements;
   readonly #sources = new Map<number, Source>();
   /** Since when this node has had subscribers without interruption; undefined while it has none. */
   #listeningSinceMs: number | undefined;
@@ -90,6 +95,7 @@ export class Sources {
     this.#clock = clock;
     this.#detours = detours;
     this.#listener = listener;
+    this.#announcements = new Announcements(servers, clock);
     for (const call of [DELIVER, DELIVER_WITH_TOPIC_BITS]) {
       servers.handle(call, (batch) => this.#receive(batch));
     }
@@ -110,7 +116,10 @@ export class Sources {
    */
   async confirm(slotIds: readonly number[]): Promise<boolean> {
     const confirmations = this.#servers.others.map((node) => this.#confirmWith(node, slotIds));
-    return (await Promise.all(confirmations)).every((isComplete) => isComplete);
+    const results = await Promise.all(confirmations);
+    // A subscriber must be disconnected before it sees a message after a gap.
+    await this.#announcements.whenAnswered();
+    return !results.includes(false);
   }
 
   /** Reports a loss on all topics if this node has left its cluster. */
@@ -122,12 +131,14 @@ export class Sources {
     let source = this.#sources.get(node);
     if (source === undefined) {
       source = {
+        node,
         run: undefined,
         acceptedNumber: 0,
         activeTopics: NO_TOPICS,
         heardMs: Number.NEGATIVE_INFINITY,
         confirmedMs: Number.NEGATIVE_INFINITY,
         hasEnded: false,
+        hasAskedOthers: false,
         silence: undefined,
         openRequestCount: 0,
       };
@@ -142,6 +153,7 @@ export class Sources {
     const publications = decodePublications(Buffer.from(batch.publications));
     const source = this.#sourceOf(batch.sender);
     this.#noteRun(source, batch.run);
+    this.#announcements.record(batch);
     if (batch.firstKept > source.acceptedNumber + 1) {
       source.acceptedNumber = batch.firstKept - 1;
       if (batch.lostAgeMs !== undefined && this.#wasListening(batch.lostAgeMs)) {
@@ -188,15 +200,26 @@ export class Sources {
     } else if (source.silence !== undefined) source.hasEnded = false;
     source.heardMs = this.#clock.monotonicMs();
     source.silence = undefined;
+    source.hasAskedOthers = false;
   }
 
+  /** Reports a loss on the topics that were active when the sender's run ended. */
   #noteEnd(source: Source, why: string): void {
+    let reported = NO_TOPICS;
+    const report = (announced: Topics, ageMs: number) => {
+      const lost = announced.filter((topic) => !coversTopic(reported, topic));
+      // Each node is asked regularly, so an older state is from before the subscribers.
+      if (lost.length === 0 || !this.#wasListening(ageMs - QUIET_MS)) return;
+      reported = addTopics(reported, lost);
+      this.#listener.onLoss(lost, why);
+    };
+    const { hasEnded, hasAskedOthers, node, run } = source;
     const topics = source.activeTopics;
     source.activeTopics = NO_TOPICS;
-    // Each node is asked regularly, so an older state is from before the subscribers.
-    const quietMs = this.#clock.monotonicMs() - source.heardMs;
-    if (topics.length > 0 && this.#wasListening(quietMs - QUIET_MS))
-      this.#listener.onLoss(topics, why);
+    source.hasAskedOthers = true;
+    report(topics, this.#clock.monotonicMs() - source.heardMs);
+    if (run === undefined || hasEnded || hasAskedOthers || !this.#wasListening(0)) return;
+    this.#announcements.askOthers({ sender: node, run }, report);
   }
 
   /** Reports a loss if the sender's ended run may have had unsent batches for this node. */

@@ -372,6 +372,32 @@ test('a node that dies disconnects only the subscribers of the channels that it 
   deepEqual(listClosed(), affected);
 });
 
+for (const end of ['dies', 'restarts']) {
+  test(`a node ${end} when only a third node has heard of its new channels`, async () => {
+    const s = await RedisScenario.begin({ server: { notifyKeyspaceEvents: 'K$' } });
+    const script = "redis.call('INCR', KEYS[1]) redis.call('PUBLISH', ARGV[1], 1)";
+    const affected = ['SUBSCRIBE second', 'SUBSCRIBE __keyspace@1__:new'];
+    const listClosed = await subscribeEach(s, [...affected, 'SUBSCRIBE chat']);
+    const writer = await s.connect('n2', 'SELECT 1');
+    await s.send(writer, 'SET', 'old', 1);
+    await s.world.runFor(2_000);
+    await s.send('n2', 'EVAL', script, 1, 'counter', 'first');
+    await s.world.runFor(50);
+    // The last frames to n3 are still on their way when n2 dies.
+    s.world.network.cut('n2', 'n3');
+    await s.send(writer, 'SET', 'new', 1);
+    equal(await s.send('n2', 'EVAL', script, 1, 'counter', 'second'), null);
+    s.cluster.crash('n2');
+    s.world.network.healAll();
+    if (end === 'restarts') await s.world.settle(s.cluster.start('n2'));
+    await s.world.runFor(RECOVERY_MS);
+    deepEqual(listClosed(), affected);
+    const later = await s.connect('n3', 'SUBSCRIBE second');
+    await s.world.runFor(RECOVERY_MS);
+    equal(later.isClosed, false);
+  });
+}
+
 test('a publishing node that stays frozen counts as dead', async () => {
   const s = await RedisScenario.begin();
   const listClosed = await subscribeEach(s, ['SUBSCRIBE news', 'SUBSCRIBE chat']);
