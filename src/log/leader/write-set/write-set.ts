@@ -144,7 +144,7 @@ export class WriteSet implements Author, PositionTimes {
   #state: 'open' | 'resolving' | 'encoded' | 'discarded' = 'open';
 
   constructor(options: WriteSetOptions) {
-    const { guard, reads, start } = options;
+    const { guard, reads, start, writeTimes } = options;
     this.#options = options;
     this.context = reads.context;
     this.keyspace = reads.keyspace;
@@ -152,7 +152,7 @@ export class WriteSet implements Author, PositionTimes {
     this.nowMs = reads.nowMs();
     this.base = guard.provisional?.start ?? start;
     this.position = this.base;
-    this.#writeTimes = this.keyspace.isLinearizable ? options.writeTimes : undefined;
+    if (writeTimes !== undefined && this.keyspace.isLinearizable) this.#writeTimes = writeTimes;
     this.#writeTimes?.recordAfter(start, this.context.replica.hybridClock.next());
   }
 
