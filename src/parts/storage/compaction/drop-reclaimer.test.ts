@@ -199,7 +199,7 @@ test('a snapshot that keeps the replaced files does not let rewrites fill the di
 test('small tables are freed with less room than any other compaction may use', async () => {
   const store = await Store.filled(SHAPES['small values']);
   const before = store.fileBytes;
-  store.leaveFree(RESERVED_BYTES / 4);
+  store.leaveFree(RESERVED_BYTES / 8);
   await store.runFor(5_000);
   const share = await store.giveUp(0.3, 0.55);
   await store.runFor(20_000);
