@@ -12,6 +12,7 @@ import { Comparison, type ComparisonCounters } from '../../dynamo/replication/re
 import { type Repair, Repairs } from '../../dynamo/replication/repair/repairs.ts';
 import type { SyncedSlots } from '../../dynamo/replication/repair/shared-slots.ts';
 import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
+import type { TableProgress } from '../../dynamo/replication/transfer/slot-transfer.ts';
 import { TableSender } from '../../dynamo/replication/transfer/table-sender.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
@@ -23,6 +24,12 @@ export interface RepairRequest {
   /** The inclusive slot range to repair; all slots if undefined. */
   readonly fromSlot?: Slot | undefined;
   readonly toSlot?: Slot | undefined;
+}
+
+export interface TransferState extends TableProgress {
+  /** The tables and single keys with which this node has filled slots since its start. */
+  readonly bytesReceived: number;
+  readonly isPaused: boolean;
 }
 
 /** A repair that refers to members by name. */
@@ -82,13 +89,10 @@ export class RepairScheduler {
     return { ...others, keysFetched: keysFetched + keys, slotsRepaired: slotsRepaired + slots };
   }
 
-  /**
-   * The bytes of the tables that this node has received since its start, and the senders' estimate
-   * of the bytes that are left in the slots that it is rebuilding.
-   */
-  get transfer(): { readonly bytesReceived: number; readonly bytesLeft: number } {
-    const { bytesLeft, counters } = this.#antiEntropy.transfer;
-    return { bytesReceived: counters.bytes, bytesLeft };
+  get transfer(): TransferState {
+    const { counters, progress } = this.#antiEntropy.transfer;
+    const bytesReceived = counters.bytes + this.comparison.counters.bytesFilled;
+    return { ...progress, bytesReceived, isPaused: this.isPaused };
   }
 
   /** Maps the name of each other member to its synchronization state with this node. */

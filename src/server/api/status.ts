@@ -105,7 +105,7 @@ const Rebuild = Type.Object({ node: text(), ...TransferProgress });
 export const MovesResponse = Type.Object(
   {
     slotsTotal: integer(),
-    slotsLeft: integer(),
+    slotsLeft: integer('Estimate of the slots whose data has not been copied.'),
     ...TransferProgress,
     slotsWaiting: integer('Slots blocked by nodes that are down.'),
     waitsFor: Type.Array(text(), { description: 'Names of the nodes that block the migration.' }),

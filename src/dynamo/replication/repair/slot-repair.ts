@@ -320,6 +320,8 @@ export interface ExchangeCounters {
   keysSent: number;
   /** Number of objects fetched because this node was missing writes. */
   keysFetched: number;
+  /** Size of the objects fetched for slots that this node is rebuilding. */
+  bytesFilled: number;
 }
 
 /** Outcome of the repair of one slot. */
@@ -341,7 +343,7 @@ export interface SlotRepairOutcome {
  * the other side's object and merges it. A `PacedWindow` bounds the number of exchanges in flight.
  */
 class ObjectExchange {
-  readonly counters: ExchangeCounters = { keysSent: 0, keysFetched: 0 };
+  readonly counters: ExchangeCounters = { keysSent: 0, keysFetched: 0, bytesFilled: 0 };
   readonly #context: ReplicationContext;
   readonly #window: PacedWindow;
   readonly #sender: CopySender;
@@ -407,7 +409,10 @@ class ObjectExchange {
     const response = await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
     const object = response.kind === 'object' ? response.object : undefined;
     this.#window.adapt(object !== undefined && !isSlowCopy(object, clock.monotonicMs() - fromMs));
-    if (object !== undefined && rebuild.isRebuilding(at)) budget.charge('transfer', object.length);
+    if (object !== undefined && rebuild.isRebuilding(at)) {
+      budget.charge('transfer', object.length);
+      this.counters.bytesFilled += object.length;
+    }
     return object;
   }
 

@@ -52,7 +52,7 @@ test('all kinds of entries arrive in tables, without a log write or a compaction
   equal(stats.compactionBytesWritten, 0);
   ok(stats.valueFiles > 0);
   equal(scenario.transfer.counters.keys, 2_003);
-  equal(scenario.transfer.bytesLeft, 0);
+  equal(scenario.transfer.progress.bytesLeft, 0);
   equal(receiver.context.dead.at(keyAt('deleted'))?.deadFromMs, 0);
   ok(receiver.context.dead.at(keyAt('expiring')) !== undefined);
   const leftovers = world
@@ -281,7 +281,7 @@ for (const prefix of ['key', '{tag}']) {
     const first = scenario.transfer;
     void first.run();
     await scenario.world.runUntil(() => first.counters.keys >= 3_000);
-    ok(first.bytesLeft > 0);
+    ok(first.progress.bytesLeft > 0);
     await scenario.restartReceiver();
     const kept = Object.keys(await scenario.contents(scenario.receiver)).length;
     ok(kept >= 3_000 && kept < 6_000, `${kept} keys`);

@@ -23,10 +23,20 @@ import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { canSendTables, type FetchObserver, TableFetcher } from './table-fetcher.ts';
 import { TABLES_PER_RECEIVER } from './table-sender.ts';
+import { TransferMeter } from './transfer-meter.ts';
 
 export interface TransferOptions {
   /** A range with fewer entries is left to the comparison, unless they are large. */
   readonly transferEntriesMin?: number | undefined;
+}
+
+export interface TableProgress {
+  /** The slots whose tables are being fetched, or have been fetched. */
+  readonly surveyed: ReadonlyMap<KeyspaceNumber, SlotSet>;
+  /** An estimate of what is still to come in those slots. */
+  readonly bytesLeft: number;
+  /** What has arrived of the tables that have not been added yet. */
+  readonly bytesArrived: number;
 }
 
 const ENTRIES_MIN = 500;
@@ -60,7 +70,7 @@ export class SlotTransfer {
   readonly #entriesMin: number;
   readonly #window = new PacedWindow({ atStart: TABLES_PER_RECEIVER, max: TABLES_PER_RECEIVER });
   readonly #exclusions = new Map<KeyspaceNumber, Exclusions>();
-  readonly #bytesLeft = new Map<Assignment, number>();
+  readonly #meters = new Map<Assignment, TransferMeter>();
   #round = 0;
 
   constructor(context: ReplicationContext, options: TransferOptions = {}) {
@@ -68,9 +78,20 @@ export class SlotTransfer {
     this.#entriesMin = options.transferEntriesMin ?? ENTRIES_MIN;
   }
 
-  /** The senders' estimate of what is still to come. */
-  get bytesLeft(): number {
-    return this.#bytesLeft.values().reduce((sum, bytes) => sum + Math.max(0, bytes), 0);
+  get progress(): TableProgress {
+    const meters = [...this.#meters.values()];
+    const surveyed = new Map<KeyspaceNumber, SlotSet>();
+    for (const [keyspace, exclusions] of this.#exclusions) {
+      surveyed.set(keyspace, exclusions.get('all') ?? SlotSet.NONE);
+    }
+    for (const { keyspace, slots } of this.#meters.keys()) {
+      surveyed.set(keyspace, slots.union(surveyed.get(keyspace) ?? SlotSet.NONE));
+    }
+    return {
+      surveyed,
+      bytesLeft: meters.reduce((sum, { bytesLeft }) => sum + bytesLeft, 0),
+      bytesArrived: meters.reduce((sum, { bytesArrived }) => sum + bytesArrived, 0),
+    };
   }
 
   close(): void {
@@ -154,17 +175,16 @@ export class SlotTransfer {
     const errors: unknown[] = [];
     let isSenderComplete = false;
     try {
-      const request = { kind: 'transfer-survey', keyspace, slots: slots.toBits() } as const;
-      const survey = await fetcher.ask(request, 'transfer-surveyed');
+      const survey = await surveySlots(fetcher, assignment);
       isSenderComplete = !survey.isRebuilding;
-      this.#bytesLeft.set(assignment, survey.bytes);
+      this.#meters.set(assignment, new TransferMeter(survey.bytes));
       if (this.#isWorthATable({ entries: survey.keys, bytes: survey.bytes })) {
         await this.#fetchParts(assignment, fetcher, survey.sequence, errors);
       }
     } catch (error) {
       errors.push(error);
     }
-    this.#bytesLeft.delete(assignment);
+    this.#meters.delete(assignment);
     if (errors.length > 0) return this.#noteFailure(assignment, errors[0]);
     const skipped = this.#exclusions.get(keyspace)?.get(member) ?? SlotSet.NONE;
     this.#exclude(isSenderComplete ? 'all' : member, {
@@ -183,26 +203,33 @@ export class SlotTransfer {
   ): Promise<void> {
     const { engine } = this.#context;
     const { keyspace, slots } = assignment;
+    const meter = this.#meters.get(assignment) as TransferMeter;
     const running: Promise<unknown>[] = [];
+    let isFirstPart = true;
     try {
       for (const span of slots.spans()) {
         let rest: TransferRange | undefined = { keyspace, ...span };
         while (rest !== undefined && errors.length === 0) {
           const request = { kind: 'transfer-plan', range: rest, sequence } as const;
           const part = await fetcher.ask(request, 'transfer-planned');
+          // The first plan has waited for the sender's flush, which compresses large values.
+          if (isFirstPart) meter.surveyedBytes = (await surveySlots(fetcher, assignment)).bytes;
+          isFirstPart = false;
           const { toSlot, last } = part.range;
           const range: TransferRange = { ...rest, toSlot, last: last && Buffer.from(last) };
           rest = rangeAfterPart(rest, range);
           const own = await engine.transfers.measureSinceDrop(range);
           if (!this.#isWorthATable(part) || isPresent(own, part)) {
-            this.#countBytesLeft(assignment, part.bytes);
+            meter.skipPart(part.bytes);
             continue;
           }
           await this.#window.begin(() => {
-            const fetching = fetcher.fetchPart(range).catch((error) => {
-              if (!hasCode(error, 'CORRUPTION')) errors.push(error);
-              else this.#noteFailure({ ...assignment, slots: SlotSet.ofSpans([range]) }, error);
-            });
+            const fetching = fetcher
+              .fetchPart(range, meter.beginPart(part.bytes))
+              .catch((error) => {
+                if (!hasCode(error, 'CORRUPTION')) errors.push(error);
+                else this.#noteFailure({ ...assignment, slots: SlotSet.ofSpans([range]) }, error);
+              });
             running.push(fetching);
             return fetching;
           });
@@ -228,7 +255,6 @@ export class SlotTransfer {
       },
       onBytes: (count) => {
         counters.bytes += count;
-        this.#countBytesLeft(assignment, count);
       },
       onAdded: ({ contents, range, sequence }) => {
         const keys = contents.slots.reduce((sum, { count }) => sum + count, 0);
@@ -243,10 +269,6 @@ export class SlotTransfer {
         syncPoints.noteTransferred({ keyspace, slots, sequence, peerSequences });
       },
     };
-  }
-
-  #countBytesLeft(assignment: Assignment, done: number): void {
-    this.#bytesLeft.set(assignment, (this.#bytesLeft.get(assignment) ?? 0) - done);
   }
 
   /** Returns whether the slots are left to other members or to the comparison. */
@@ -267,6 +289,11 @@ export class SlotTransfer {
     const exclusions = this.#exclusions.get(keyspace);
     exclusions?.set(member, slots.union(exclusions.get(member) ?? SlotSet.NONE));
   }
+}
+
+function surveySlots(fetcher: TableFetcher, { keyspace, slots }: Assignment) {
+  const request = { kind: 'transfer-survey', keyspace, slots: slots.toBits() } as const;
+  return fetcher.ask(request, 'transfer-surveyed');
 }
 
 function isPresent(own: RangeSize, part: RangeSize): boolean {

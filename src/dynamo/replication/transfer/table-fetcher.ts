@@ -21,6 +21,7 @@ import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ReceiveRules, TableContents } from './table-contents.ts';
 import { listWatermarks, TableIngestion, type VerifiedTable } from './table-ingestion.ts';
+import type { PartMeter } from './transfer-meter.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 /**
@@ -59,6 +60,13 @@ const NO_ROOM = new KvorumError(
 );
 
 type UnverifiedTable = Omit<VerifiedTable, 'contents'>;
+
+/** A table that the sender has written. */
+interface OfferedTable {
+  readonly id: number;
+  readonly files: TableFiles;
+  readonly meter: PartMeter;
+}
 
 export interface FetchObserver {
   readonly isClosed: boolean;
@@ -117,7 +125,7 @@ export class TableFetcher {
   }
 
   /** Rejects like ask(), and with the errors of the engine. */
-  async fetchPart(part: TransferRange): Promise<void> {
+  async fetchPart(part: TransferRange, meter: PartMeter): Promise<void> {
     const { engine, peers, random, requestMs, transferRoom } = this.#context;
     for (let rest: TransferRange | undefined = part; rest !== undefined; ) {
       if (!this.#isWanted(rest)) throw NOT_WANTED;
@@ -126,8 +134,9 @@ export class TableFetcher {
       const id = random.u32();
       const end = () => callPeer(peers, this.#member, { kind: 'transfer-end', id }, requestMs);
       try {
-        rest = rangeAfterPart(rest, await this.#fetchTable(id, rest, table));
+        rest = rangeAfterPart(rest, await this.#fetchTable(id, rest, { meter, table }));
       } finally {
+        meter.onTableEnd();
         if (!this.#observer.isClosed) void end();
         await table.discard();
       }
@@ -135,19 +144,24 @@ export class TableFetcher {
   }
 
   /** Resolves with the beginning of the range that the table covers. */
-  async #fetchTable(id: number, rest: TransferRange, table: IncomingTable): Promise<TransferRange> {
+  async #fetchTable(
+    id: number,
+    rest: TransferRange,
+    { meter, table }: { readonly meter: PartMeter; readonly table: IncomingTable },
+  ): Promise<TransferRange> {
     const { transferRoom } = this.#context;
     const watermarks = listWatermarks(this.#context, rest);
     const ordered = { id, range: rest, order: table.order, watermarks };
     const files = await this.ask({ kind: 'transfer-write', ...ordered }, 'transfer-written');
     const { end } = files;
     const range = end ? { ...rest, toSlot: end.slot, last: Buffer.from(end.key) } : rest;
+    const bytes = files.table + files.values;
+    meter.onWritten({ bytes, isLast: end === undefined });
     if (files.table === 0) return range;
     const incoming = { table, range, watermarks, isWanted: () => this.#isWanted(range) };
-    const bytes = files.table + files.values;
     if (!transferRoom.claim(startOf(range), bytes)) throw NO_ROOM;
     try {
-      await this.#copyFiles(id, files, incoming);
+      await this.#copyFiles({ id, files, meter }, incoming);
     } finally {
       transferRoom.release(bytes);
     }
@@ -165,14 +179,12 @@ export class TableFetcher {
     this.#observer.onAdded({ range, contents, sequence: engine.lastSequence() });
   }
 
-  async #copyFiles(id: number, files: TableFiles, incoming: UnverifiedTable): Promise<void> {
+  async #copyFiles({ id, files, meter }: OfferedTable, incoming: UnverifiedTable): Promise<void> {
     const { isWanted, table } = incoming;
     for (const file of TRANSFER_FILES) {
       const requested: Promise<Buffer>[] = [];
       const storeOldest = async () => {
-        const bytes = await (requested.shift() as Promise<Buffer>);
-        await table.append(file, bytes);
-        this.#observer.onBytes(bytes.length);
+        await table.append(file, await (requested.shift() as Promise<Buffer>));
       };
       for (let offset = 0; offset < files[file]; offset += CHUNK_BYTES) {
         if (requested.length === this.#chunksMax) await storeOldest();
@@ -180,7 +192,7 @@ export class TableFetcher {
         await this.#context.budget.turn('transfer', length);
         if (!isWanted()) throw NOT_WANTED;
         await this.#chunks.begin(() => {
-          const chunk = this.#readChunk({ kind: 'transfer-read', id, file, offset, length });
+          const chunk = this.#readChunk({ kind: 'transfer-read', id, file, offset, length }, meter);
           requested.push(chunk);
           // storeOldest() reports the error.
           return chunk.catch(() => undefined);
@@ -190,11 +202,13 @@ export class TableFetcher {
     }
   }
 
-  async #readChunk(request: ReadRequest): Promise<Buffer> {
+  async #readChunk(request: ReadRequest, meter: PartMeter): Promise<Buffer> {
     const { clock } = this.#context;
     const sentMs = clock.monotonicMs();
     const { bytes } = await this.ask(request, 'transfer-bytes');
     this.#chunks.adapt(clock.monotonicMs() - sentMs < this.#slowChunkMs);
+    this.#observer.onBytes(bytes.length);
+    meter.onBytes(bytes.length);
     return bytes;
   }
 

@@ -51,7 +51,6 @@ export function collectAdvice({ conditions, members, moves }: StatusResponse): r
   if (moves !== undefined) {
     const done = moves.slotsTotal - moves.slotsLeft;
     const total = formatCount(moves.slotsTotal);
-    // Slots change their owners in large batches, so only the bytes show steady progress.
     const progress = [
       `${formatCount(done)} of ${total} slots are done`,
       ...describeTransfer(moves),

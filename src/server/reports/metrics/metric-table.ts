@@ -261,7 +261,7 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'slotsRebuilding',
   ],
   kvorum_move_received_bytes_total: [
-    'Bytes of the tables that this node has received in migrations and rebuilds.',
+    'Bytes of the tables and keys that this node has received in migrations and rebuilds.',
     'transferredBytes',
   ],
   kvorum_damaged_slots_dropped_total: [

@@ -14,7 +14,8 @@ import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { nextMigrationStep, withJoinedMember } from '../../../topology/steps.ts';
 import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
 import { MoveProgress } from './move-progress.ts';
-import type { KeyspaceReport, TransferReport } from './transfer-survey.ts';
+import type { KeyspaceReport } from './slot-sizes.ts';
+import type { TransferReport } from './transfer-survey.ts';
 
 const MIB = 1024 * 1024;
 const CLUSTER = 'c0ffee'.padEnd(32, '0') as ClusterId;
@@ -126,8 +127,21 @@ test('the progress within a tranche comes from the receiver', () => {
   };
   const left = slots * SLOT_BYTES - 100 * MIB;
   deepEqual(readFigures({}), [100 * MIB, left, Math.round((1_000 * left) / MIB)]);
-  equal(readFigures({ bytesLeft: left + MIB })[1], left + MIB, 'the senders know better');
+  const keyspaces = { 0: { ...join.reports[1]!.keyspaces[0]!, unsurveyed: NO_SLOTS } };
+  const surveyed = { keyspaces, bytesLeft: 40 * MIB, bytesArrived: 20 * MIB };
+  deepEqual(readFigures(surveyed), [120 * MIB, 40 * MIB, 40_000], 'the senders know better');
+  equal(join.progress.moves?.slotsLeft, Math.ceil(slots / 4));
+  equal(readFigures({ isPaused: true })[2], undefined);
   equal(readFigures({ epoch: 1 })[0], 0, 'the report is about other slots');
+});
+
+test('the slots that move may be much smaller than the average', () => {
+  const join = new Join();
+  join.plan();
+  const slots = join.progress.moves?.slotsTotal as number;
+  const report = createReport('n1', { ...FULL, moving: [{ slots, bytes: MIB }] });
+  join.reports = [{ ...report, epoch: join.topology.epoch }];
+  equal(join.progress.moves?.bytesLeft, MIB);
 });
 
 test("a plan takes the usual rate, a measured rate, or the operator's limit", () => {

@@ -1,15 +1,13 @@
 // The progress of slot migration and of rebuilds, estimated from the reports of the nodes
-// (transfer-survey.ts).
+// (transfer-survey.ts). The bytes come from move-bytes.ts.
 //
-// A plan moves replicas of all keyspaces. Progress is measured on the keyspace with the most
+// A plan moves replicas of all keyspaces. Its slots are counted in the keyspace with the most
 // replicas, whose primaries change wherever those of any other partitioned keyspace do. A keyspace
 // that is unpartitioned before or after the plan moves differently, so its slots count separately.
 // So do those of a keyspace whose quorums change.
 
 import type { Clock } from '../../../../base/host/host.ts';
-import type { Slot } from '../../../../base/ids.ts';
-import { SlotSet, type SlotSpan } from '../../../../base/slot-set.ts';
-import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
+import { SlotSet } from '../../../../base/slot-set.ts';
 import { type Keyspace, quorumsOf } from '../../../../dynamo/protocol/keyspace.ts';
 import { isSameAssignment, type SlotAssignment } from '../../../../dynamo/ring/ring.ts';
 import { BASE_DURATION_MS, COPIED_BYTES_PER_SECOND } from '../../../topology/partition-decision.ts';
@@ -17,8 +15,18 @@ import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { computeTrancheSize, type Progress } from '../../../topology/steps.ts';
 import { ARRIVED, FILLING, RESTING } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
+import {
+  estimateMigration,
+  estimatePlannedBytes,
+  estimateRebuild,
+  estimateSlotSize,
+  listCopies,
+  sum,
+  sumOver,
+} from './move-bytes.ts';
 import type { PartitionReport } from './partition-report.ts';
-import type { KeyspaceReport, TransferReport, TransferSurvey } from './transfer-survey.ts';
+import { listMoves, type Move } from './slot-moves.ts';
+import type { TransferReport, TransferSurvey } from './transfer-survey.ts';
 
 /** Estimates, each of which is undefined while the nodes have reported too little. */
 export interface TransferProgress {
@@ -37,6 +45,7 @@ export interface RebuildProgress extends TransferProgress {
 /** The progress of the current slot migration. */
 export interface MigrationProgress extends TransferProgress {
   readonly slotsTotal: number;
+  /** An estimate of the slots whose data has not been copied. */
   readonly slotsLeft: number;
   /**
    * Number of remaining slots that are blocked by members that are down, and those members' names.
@@ -69,9 +78,9 @@ type Survey = Pick<TransferSurvey, 'listReports' | 'refresh'>;
 
 interface Plan {
   readonly target: SlotAssignment;
-  /** The time at which this node learned of the plan, and the work that was left then. */
+  /** The time at which this node learned of the plan, and its topology then. */
   readonly sinceMs: number;
-  readonly initialMoves: readonly Move[];
+  readonly initialTopology: PlacedTopology;
 }
 
 export class MoveProgress {
@@ -97,7 +106,7 @@ export class MoveProgress {
     const target = topology.placement.moving;
     if (target === undefined) this.#plan = undefined;
     else if (this.#plan === undefined || !isSameAssignment(this.#plan.target, target)) {
-      this.#plan = { target, sinceMs: this.#clock.monotonicMs(), initialMoves: movesIn(topology) };
+      this.#plan = { target, sinceMs: this.#clock.monotonicMs(), initialTopology: topology };
     }
   }
 
@@ -109,34 +118,32 @@ export class MoveProgress {
   /** The migration progress; undefined if no slot is migrating. */
   get moves(): MigrationProgress | undefined {
     if (this.#plan === undefined) return undefined;
-    const { initialMoves, sinceMs } = this.#plan;
+    const { initialTopology, sinceMs } = this.#plan;
     const { topology } = this.#map;
     const reports = this.#survey.listReports();
     const moves = movesIn(topology);
-    const sizes = estimateSlotSizes(topology, reports);
-    const slotsLeft = slotsLeftOf(moves);
-    const bytesTotal = bytesIn(moves, sizes);
+    const bytes = estimateMigration(topology, reports);
     const receivers = reports.filter((report) => sumOver(report, 'filling', 'slots') > 0);
-    const current = receivers.filter(({ epoch }) => epoch === topology.epoch);
-    const bytesLeft = estimateBytesLeft(moves, sizes, current);
     // Without a rate from the receivers, the slots that have advanced give an average.
     const tookMs = Math.max(1, this.#clock.monotonicMs() - sinceMs);
-    const slotsDone = slotsLeftOf(initialMoves) - slotsLeft;
-    const copied = (bytesIn(uncopied(initialMoves), sizes) ?? 0) - (bytesLeft ?? 0);
+    const unfinished = slotsLeftOf(moves);
+    const slotsDone = slotsLeftOf(movesIn(initialTopology)) - unfinished;
+    const copied = (bytes?.done ?? 0) - (estimateMigration(initialTopology, reports)?.done ?? 0);
     const average = slotsDone > 0 && copied > 0 ? Math.round((1_000 * copied) / tookMs) : undefined;
     const bytesPerSecond = sum(receivers.map((report) => report.bytesPerSecond)) || average;
-    const slotsLeftMs = slotsDone > 0 ? Math.round((tookMs * slotsLeft) / slotsDone) : undefined;
+    const slotsLeftMs = slotsDone > 0 ? Math.round((tookMs * unfinished) / slotsDone) : undefined;
     const waiting = waitingIn(moves, topology);
-    const leftMs = estimateLeftMs(bytesLeft, bytesPerSecond) ?? slotsLeftMs;
+    const leftMs = estimateLeftMs(bytes?.left, bytesPerSecond) ?? slotsLeftMs;
+    // Nobody knows when a member that is down will return, or when a disk will have room.
+    const isStopped = waiting.slotsWaiting > 0 || receivers.some(({ isPaused }) => isPaused);
     return {
       ...waiting,
       slotsTotal: slotsIn(moves),
-      slotsLeft,
-      bytesDone: bytesTotal && Math.max(0, bytesTotal - (bytesLeft ?? 0)),
-      bytesLeft,
+      slotsLeft: estimateSlotsLeft(moves, bytes?.filledShare ?? 0),
+      bytesDone: bytes?.done,
+      bytesLeft: bytes?.left,
       bytesPerSecond,
-      // Nobody knows when a member that is down will return.
-      leftMs: waiting.slotsWaiting > 0 ? undefined : leftMs,
+      leftMs: isStopped ? undefined : leftMs,
     };
   }
 
@@ -153,16 +160,16 @@ export class MoveProgress {
   previewOf(topology: PlacedTopology): Omit<MovePreview, 'warnings' | 'copyLoss' | 'partitions'> {
     const reports = this.#survey.listReports();
     const moves = movesIn(topology);
-    const sizes = estimateSlotSizes(topology, reports);
-    const bytes = bytesIn(moves, sizes);
+    const copies = listCopies(topology);
+    const bytes = estimatePlannedBytes(copies, reports);
     const waiting = waitingIn(moves, topology);
-    const receivers = [...new Set(moves.flatMap(({ newcomers }) => newcomers))];
+    const receivers = [...new Set(copies.flatMap(({ newcomers }) => newcomers))];
     const copyTimesMs = receivers.map((member) => {
-      const incoming = moves
+      const incoming = copies
         .filter(({ newcomers }) => newcomers.includes(member))
         .map((move) => ({ ...move, newcomers: [member] }));
       const rate = predictRate(topology.members[member]?.name, reports);
-      return (1_000 * (bytesIn(incoming, sizes) ?? 0)) / rate;
+      return (1_000 * (estimatePlannedBytes(incoming, reports) ?? 0)) / rate;
     });
     const isKnown = bytes !== undefined && waiting.slotsWaiting === 0;
     const durationMs = Math.round(BASE_DURATION_MS + Math.max(0, ...copyTimesMs));
@@ -205,15 +212,9 @@ export class MoveProgress {
 }
 
 function describeRebuild(own: TransferReport, reports: readonly TransferReport[]): RebuildProgress {
-  const expected = Object.entries(own.keyspaces).map(([number, keyspace]) => {
-    const slots = keyspace?.rebuilding.slots ?? 0;
-    return slots === 0 ? 0 : slots * (estimateSlotSize(Number(number), reports) ?? Number.NaN);
-  });
-  const bytesDone = sumOver(own, 'rebuilding', 'bytes');
-  const missing = Math.round(sum(expected) - bytesDone);
-  const bytesLeft = own.bytesLeft || (Number.isNaN(missing) ? undefined : Math.max(0, missing));
+  const { bytesDone, bytesLeft } = estimateRebuild(own, reports);
   const bytesPerSecond = own.bytesPerSecond || undefined;
-  const leftMs = estimateLeftMs(bytesLeft, bytesPerSecond);
+  const leftMs = own.isPaused ? undefined : estimateLeftMs(bytesLeft, bytesPerSecond);
   return { node: own.node, bytesDone, bytesLeft, bytesPerSecond, leftMs };
 }
 
@@ -230,43 +231,14 @@ function predictRate(node: string | undefined, reports: readonly TransferReport[
   return Math.min(own?.measuredBytesPerSecond ?? usual, limit);
 }
 
-type SlotSizes = ReadonlyMap<Keyspace, number>;
-
 /** Returns the average size of a slot for each measured keyspace of which a node has reported. */
-function estimateSlotSizes(planned: PlacedTopology, reports: readonly TransferReport[]): SlotSizes {
+function estimateSlotSizes(planned: PlacedTopology, reports: readonly TransferReport[]) {
   const sizes = new Map<Keyspace, number>();
   for (const { keyspace, represented } of measuredKeyspaces(planned)) {
     const known = represented.flatMap(({ number }) => estimateSlotSize(number, reports) ?? []);
     if (known.length > 0) sizes.set(keyspace, sum(known));
   }
   return sizes;
-}
-
-function estimateSlotSize(keyspace: number, reports: readonly TransferReport[]) {
-  const samples = reports.flatMap(({ keyspaces }) => keyspaces[keyspace]?.complete ?? []);
-  const slots = sum(samples.map((sample) => sample.slots));
-  return slots === 0 ? undefined : sum(samples.map(({ bytes }) => bytes)) / slots;
-}
-
-/** Adds up one figure of a report over all keyspaces. */
-function sumOver(report: TransferReport, part: keyof KeyspaceReport, unit: 'slots' | 'bytes') {
-  return sum(Object.values(report.keyspaces).map((keyspace) => keyspace?.[part][unit] ?? 0));
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, number) => total + number, 0);
-}
-
-/** A group of slots that migrate from the same nodes to the same nodes. */
-interface Move {
-  readonly keyspace: Keyspace;
-  readonly span: SlotSpan;
-  readonly slots: number;
-  readonly stage: number;
-  /** The nodes that will get a replica and have none yet. */
-  readonly newcomers: readonly MemberIndex[];
-  /** Members that are down and block this migration. */
-  readonly holdingUp: readonly MemberIndex[];
 }
 
 function waitingIn(moves: readonly Move[], { members }: PlacedTopology) {
@@ -280,60 +252,25 @@ function slotsIn(moves: readonly Move[]): number {
   return sum(moves.map(({ slots }) => slots));
 }
 
+/**
+ * A tranche takes its steps as a whole, and may be the whole plan. So its slots count as moved in
+ * proportion to their bytes that have arrived. The last slot is left until all have arrived.
+ */
+function estimateSlotsLeft(moves: readonly Move[], filledShare: number): number {
+  const left = moves.map(({ holdingUp, slots, stage }) => {
+    if (stage === RESTING || holdingUp.length > 0) return slots;
+    return stage === FILLING ? slots * (1 - filledShare) : 0;
+  });
+  return Math.max(Math.ceil(sum(left)), Math.min(1, slotsLeftOf(moves)));
+}
+
 function slotsLeftOf(moves: readonly Move[]): number {
   return slotsIn(moves.filter(({ stage }) => stage !== ARRIVED));
 }
 
-function uncopied(moves: readonly Move[]): Move[] {
-  return moves.filter(({ stage }) => stage <= FILLING);
-}
-
-/** Returns the bytes that the moves copy; undefined if the size of a keyspace is unknown. */
-function bytesIn(moves: readonly Move[], sizes: SlotSizes): number | undefined {
-  if (moves.some(({ keyspace }) => !sizes.has(keyspace))) return undefined;
-  const bytes = moves.map(({ keyspace, newcomers, slots }) => {
-    return newcomers.length * slots * (sizes.get(keyspace) ?? 0);
-  });
-  return Math.round(sum(bytes));
-}
-
-function estimateBytesLeft(
-  moves: readonly Move[],
-  sizes: SlotSizes,
-  receivers: readonly TransferReport[],
-): number | undefined {
-  const bytesAt = (stage: number) => {
-    const atStage = moves.filter((move) => move.stage === stage);
-    return bytesIn(atStage, sizes);
-  };
-  const resting = bytesAt(RESTING);
-  const filling = bytesAt(FILLING);
-  if (resting === undefined || filling === undefined) return undefined;
-  const received = sum(receivers.map((report) => sumOver(report, 'filling', 'bytes')));
-  // The senders know better if the filling slots are larger than the average.
-  return resting + Math.max(filling - received, sum(receivers.map(({ bytesLeft }) => bytesLeft)));
-}
-
-/** Returns the groups of slots whose replicas are on different nodes after the plan. */
+/** Returns the moves by which slots are counted. */
 function movesIn(topology: PlacedTopology): Move[] {
-  const moves: Move[] = [];
-  for (const { keyspace } of measuredKeyspaces(topology)) {
-    const [now, next] = topology.layouts.map((layout) => layout.tableOf(keyspace));
-    if (now === undefined || next === undefined) return [];
-    const isOne = topology.movesAsOne(keyspace.number);
-    for (const span of topology.spans) {
-      const { fromSlot: slot, toSlot } = span;
-      const before = now.primaries(slot);
-      const after = next.primaries(slot);
-      const newcomers = after.filter((member) => !before.includes(member));
-      const stage = topology.stageOf(keyspace.number, slot);
-      const holdingUp = stage < ARRIVED ? topology.blockingMembers(isOne ? (0 as Slot) : slot) : [];
-      const move = { keyspace, span, slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
-      const isResized = newcomers.length > 0 || after.length < before.length;
-      if (isResized || topology.changesLevels(keyspace.number)) moves.push(move);
-    }
-  }
-  return moves;
+  return measuredKeyspaces(topology).flatMap(({ keyspace }) => listMoves(topology, keyspace));
 }
 
 /** Groups keyspaces that migrate alike, and picks one per group on which to measure progress. */

@@ -1,46 +1,23 @@
 // Collects what the nodes know about moving data, for move-progress.ts: the sizes of their slots,
 // and what they are receiving. The nodes are asked only while an operator is looking.
 //
-// The engine knows only its total size, which is divided by numbers of keys. Progress is derived
-// from what a node stores, so it survives restarts, and includes keys that repairs have brought.
+// Progress is derived from what the nodes store (slot-sizes.ts), so it survives restarts, and
+// includes keys that repairs have brought.
 
-import type { KeyspaceNumber } from '../../../../base/ids.ts';
-import { SlotSet } from '../../../../base/slot-set.ts';
 import { EMPTY, json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
-import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
-import type { ReplicationContext } from '../../../../dynamo/replication/replica/context.ts';
-import type { EngineStats } from '../../../../parts/storage/engine.ts';
-import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
+import { SlotSizes, type SlotSizesDependencies, type SlotSizesReport } from './slot-sizes.ts';
 
 export const REPORT_TRANSFER = new PeerCall('report-transfer', {
   request: EMPTY,
   response: json<TransferReport>(),
 });
 
-/** Some slots of one keyspace, and the bytes that a node stores in them. */
-export interface StoredSlots {
-  readonly slots: number;
-  readonly bytes: number;
-}
-
-export interface KeyspaceReport {
-  /** The slots whose reads the node serves with all their data. */
-  readonly complete: StoredSlots;
-  /** The slots that a migration is bringing to the node. */
-  readonly filling: StoredSlots;
-  /** The slots whose data the node has lost. */
-  readonly rebuilding: StoredSlots;
-}
-
-export interface TransferReport {
+export interface TransferReport extends SlotSizesReport {
   readonly node: string;
-  readonly epoch: number;
-  /** By keyspace number. */
-  readonly keyspaces: Readonly<Record<number, KeyspaceReport | undefined>>;
-  /** What the senders have yet to send of the slots that the node is receiving. */
-  readonly bytesLeft: number;
+  /** Whether the node waits for room on its disk. */
+  readonly isPaused?: boolean | undefined;
   /** The rate at which the node has lately received data. */
   readonly bytesPerSecond: number;
   /** The rate of the node's last large transfer, if it has had one since its start. */
@@ -49,11 +26,8 @@ export interface TransferReport {
   readonly bytesPerSecondMax?: number | undefined;
 }
 
-interface SurveyDependencies {
-  readonly map: ClusterMap;
-  readonly context: Pick<ReplicationContext, 'clock' | 'engine' | 'rebuild'>;
+interface SurveyDependencies extends SlotSizesDependencies {
   readonly servers: ServerLink;
-  readonly readTransfer: () => { readonly bytesReceived: number; readonly bytesLeft: number };
   readonly bytesPerSecondMax: number | undefined;
 }
 
@@ -75,6 +49,7 @@ interface Sample {
 
 export class TransferSurvey {
   readonly #dependencies: SurveyDependencies;
+  readonly #sizes: SlotSizes;
   /** Readings of the received bytes within the window, from the start of the transfer. */
   readonly #samples: Sample[];
   #measuredBytesPerSecond: number | undefined;
@@ -84,8 +59,12 @@ export class TransferSurvey {
 
   constructor(dependencies: SurveyDependencies) {
     this.#dependencies = dependencies;
+    this.#sizes = new SlotSizes(dependencies);
     this.#samples = [this.#takeSample()];
-    dependencies.servers.handle(REPORT_TRANSFER, () => this.#describeSelf());
+    dependencies.servers.handle(REPORT_TRANSFER, async () => {
+      await this.#sizes.refresh();
+      return this.#describeSelf();
+    });
   }
 
   /** Measures the rate. Call it regularly. */
@@ -104,13 +83,13 @@ export class TransferSurvey {
     }
   }
 
-  /** Asks the other nodes for their reports. Never rejects. */
-  refresh(): Promise<void> {
+  /** Measures this node, and asks the other nodes for their reports. */
+  async refresh(): Promise<void> {
     const nowMs = this.#dependencies.context.clock.monotonicMs();
     if (nowMs - this.#survey.startedMs >= REUSE_MS) {
       this.#survey = { startedMs: nowMs, finished: this.#askOthers() };
     }
-    return this.#survey.finished;
+    await Promise.all([this.#survey.finished, this.#sizes.refresh()]);
   }
 
   /** Returns the current report of this node, followed by the recent reports of the others. */
@@ -134,54 +113,16 @@ export class TransferSurvey {
   }
 
   #describeSelf(): TransferReport {
-    const { bytesPerSecondMax, context, map, readTransfer } = this.#dependencies;
-    const { configured } = map.topology;
-    const keys = configured.reduce((sum, { number }) => sum + this.#countKeys(number), 0);
-    const bytesPerKey = estimateBytesPerKey(context.engine.stats(), keys);
-    const keyspaces = configured.map((keyspace) => {
-      return [keyspace.number, this.#describeKeyspace(keyspace, bytesPerKey)];
-    });
+    const { bytesPerSecondMax, map, readTransfer } = this.#dependencies;
     return {
+      ...this.#sizes.report,
       node: map.nameOf(map.self),
-      epoch: map.epoch,
-      keyspaces: Object.fromEntries(keyspaces),
-      bytesLeft: readTransfer().bytesLeft,
+      isPaused: readTransfer().isPaused,
       bytesPerSecond: computeRate(this.#samples[0] as Sample, this.#takeSample()),
       measuredBytesPerSecond: this.#measuredBytesPerSecond,
       bytesPerSecondMax,
     };
   }
-
-  #describeKeyspace(keyspace: Keyspace, bytesPerKey: number): KeyspaceReport {
-    const { context, map } = this.#dependencies;
-    const { self, topology } = map;
-    const measure = (slots: SlotSet): StoredSlots => ({
-      slots: slots.size,
-      bytes: Math.round(bytesPerKey * this.#countKeys(keyspace.number, slots)),
-    });
-    const served = topology.slotsWhere((slot) => topology.primaries(keyspace, slot).includes(self));
-    const filling = topology.slotsWhere((slot) => topology.isFilling(keyspace, slot));
-    const incomplete = context.rebuild.slotsIn(keyspace.number);
-    return {
-      complete: measure(served.without(incomplete)),
-      filling: measure(topology.heldBy(keyspace, self).intersection(filling).without(served)),
-      rebuilding: measure(served.intersection(incomplete)),
-    };
-  }
-
-  #countKeys(keyspace: KeyspaceNumber, slots = SlotSet.ALL): number {
-    const { engine } = this.#dependencies.context;
-    if (engine.digests(keyspace) === undefined) return 0;
-    return slots.spans().reduce((sum, span) => sum + engine.countIn({ keyspace, ...span }), 0);
-  }
-}
-
-function estimateBytesPerKey(stats: EngineStats, keys: number): number {
-  const { entries, liveBytes, memoryBytes, tableBytes, valueLiveBytes } = stats;
-  // The first figure misses the keys outside the largest level, and the second misses pages.
-  const byLevel = (liveBytes + memoryBytes + valueLiveBytes) / Math.max(1, keys);
-  const byEntries = (tableBytes + memoryBytes + valueLiveBytes) / Math.max(1, entries);
-  return Math.max(byLevel, byEntries);
 }
 
 function computeRate(from: Sample, to: Sample): number {

@@ -4,6 +4,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import {
+  type MigrationProgress,
   MoveProgress,
   type TransferProgress,
 } from '../../../../../../src/cluster/node/control/members/move-progress.ts';
@@ -30,24 +31,24 @@ async function startFilled(size: number): Promise<KeyspaceScenario> {
 }
 
 /** Returns what a node reports, from the start of a migration or a rebuild to its end. */
-async function watch(scenario: KeyspaceScenario, name: string): Promise<TransferProgress[]> {
+async function watch(scenario: KeyspaceScenario, name: string, pollMs = 20) {
   const { members } = scenario.node(name);
-  const seen: TransferProgress[] = [];
+  const seen: (TransferProgress & { atMs: number })[] = [];
   for (let polls = 0; polls < 3_000; polls++) {
     await scenario.world.settle(members.surveyProgress());
     const { moves, rebuilds } = members.progress;
     const progress = moves ?? rebuilds[0];
-    if (progress !== undefined) seen.push(progress);
+    if (progress !== undefined) seen.push({ ...progress, atMs: scenario.world.nowMs });
     else if (seen.length > 0) return seen;
-    await scenario.world.runFor(20);
+    await scenario.world.runFor(pollMs);
   }
   throw new Error(`${name} has reported ${seen.length} times, and seen no end`);
 }
 
-/** The estimates include the overhead of memtables, and released slots until they are reclaimed. */
+/** The estimates include the keys and their versions. */
 function assertBytesOf(keys: number, bytes: number | undefined): void {
   const ratio = (bytes ?? 0) / (keys * VALUE_BYTES);
-  ok(ratio > 0.8 && ratio < 1.8, `${bytes} bytes for ${keys} keys`);
+  ok(ratio > 0.8 && ratio < 1.3, `${bytes} bytes for ${keys} keys`);
 }
 
 test('any node reports the bytes of each kind of migration', async () => {
@@ -94,6 +95,68 @@ test('any node reports the rebuild of a lost disk, and nothing afterwards', asyn
     deepEqual(members.progress, { moves: undefined, rebuilds: [] });
   }
 });
+
+const MOVE_RATE = 1_000_000;
+
+function randomBytes(seed: string, outputLength: number): Buffer {
+  return createHash('shake256', { outputLength }).update(seed).digest();
+}
+
+/** Each shape has about 16 MB after compression, as commands for database 2. */
+const SHAPES: Record<string, () => (string | Buffer)[][]> = {
+  'large values': () => {
+    return Array.from({ length: 84 }, (_, at) => [
+      'SET',
+      `page:${at}`,
+      randomBytes(`${at}`, 190_000),
+    ]);
+  },
+  'values that compress to a third': () => {
+    return Array.from({ length: 500 }, (_, at) => {
+      return [
+        'SET',
+        `row:${at}`,
+        Buffer.concat([randomBytes(`${at}`, 28_000), Buffer.alloc(56_000)]),
+      ];
+    });
+  },
+  'a few collections': () => {
+    return Array.from({ length: 800 }, (_, at) => {
+      return ['HSET', `hash:${at % 5}`, `field:${at}`, randomBytes(`${at}`, 20_000)];
+    });
+  },
+};
+
+for (const [shape, listCommands] of Object.entries(SHAPES)) {
+  test(`${shape} move as files at the limited rate, and the progress is true`, async () => {
+    const storage = { memtableBytesMax: 8 * 1024 * 1024 };
+    const scenario = await KeyspaceScenario.start(3, { storage, moveBytesPerSecond: MOVE_RATE });
+    const { cluster, world } = scenario;
+    const small = Array.from({ length: 4_000 }, (_, at) => [`session:${at}`, 'value']);
+    equal(await scenario.send('n1', 'MSET', ...small.flat()), 'OK');
+    for (const command of listCommands()) await scenario.sendIn('2', 'n1', ...command);
+    await world.settle(cluster.join('n4'));
+    const seen = (await watch(scenario, 'n1', 500)) as (MigrationProgress & { atMs: number })[];
+    const { comparison, transfer } = scenario.node('n4').repairScheduler;
+    const { bytesReceived } = transfer;
+    ok(bytesReceived > 5e6 && comparison.counters.bytesFilled < bytesReceived / 20);
+    ok(world.nowMs - seen[0]!.atMs > (900 * bytesReceived) / MOVE_RATE);
+    for (const share of [0.3, 0.5, 0.7]) {
+      const moves = seen[Math.floor(share * seen.length)]!;
+      const { atMs, bytesDone = 0, bytesLeft = 0, bytesPerSecond = 0, leftMs = 0 } = moves;
+      const ratios = [
+        (bytesDone + bytesLeft) / bytesReceived,
+        bytesPerSecond / MOVE_RATE,
+        leftMs / (world.nowMs - atMs),
+        moves.slotsLeft / moves.slotsTotal / (1 - share),
+      ];
+      ok(
+        ratios.every((ratio) => ratio > 0.6 && ratio < 1.4),
+        `${share}: ${ratios}`,
+      );
+    }
+  });
+}
 
 test('each tranche takes one topology, and waits for no timeout', async (t) => {
   t.mock.getter(MoveProgress.prototype, 'slotBytes', () => 1e9);
