@@ -91,6 +91,26 @@ test('idle connections give way to a client', async (t) => {
   );
 });
 
+test('the limit holds for connections that are accepted in one tick', async (t) => {
+  const server = createServer();
+  const options = { credentials, plainRefusal: 'TLS, please', onRefused() {}, pendingMax: 2 };
+  addTlsListener(server, options);
+  const plain = createServer();
+  await once(plain.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => plain.close());
+  const accepted: Socket[] = [];
+  while (accepted.length < 5) {
+    const client = connect((plain.address() as AddressInfo).port, '127.0.0.1');
+    t.after(() => client.destroy());
+    accepted.push((await once(plain, 'connection'))[0]);
+  }
+  for (const socket of accepted) server.emit('connection', socket);
+  deepEqual(
+    accepted.map(({ destroyed }) => destroyed),
+    [true, true, true, false, false],
+  );
+});
+
 test('a plaintext probe gets its response, and is no refused client', async (t) => {
   const answerProbe = (request: Buffer) => (String(request) === 'ready?' ? 'yes' : undefined);
   const { open, refusals } = await startServer(t, 'TLS, please', { answerProbe });

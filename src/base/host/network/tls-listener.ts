@@ -168,8 +168,11 @@ class TlsListener {
     });
     this.#options.budget?.makeRoom();
     if (this.#pending.size <= this.#options.pendingMax) return;
-    const [oldest] = this.#pending.values();
-    oldest?.destroy();
+    // A destroyed socket closes only later, so it must stop counting here.
+    for (const [address, oldest] of this.#pending.entries().take(1)) {
+      this.#pending.delete(address);
+      oldest.destroy();
+    }
   }
 
   #reject(socket: Socket, { why, message }: { why: string; message: string }): void {
