@@ -63,12 +63,13 @@ export async function refuseForeignFiles(directory: string, disk: Disk): Promise
 }
 
 /**
- * Returns when a directory was first used or copied, or undefined if the file system does not say.
- * The lock file tells that, because nodes never replace it, and a copy cannot keep its birth time.
+ * Returns when a directory was first used or copied. The lock file tells that, because nodes never
+ * change it, and a copy cannot keep its birth time. Where the file system records none, the time of
+ * the last status change counts. It is never earlier, so it lets no copy pass.
  */
 export async function readCreationTime(directory: string): Promise<number | undefined> {
   const stats = await stat(join(directory, LOCK_FILE_NAME)).catch(() => undefined);
-  return stats?.birthtimeMs || undefined;
+  return stats && (stats.birthtimeMs || stats.ctimeMs);
 }
 
 function findSignature(name: string): RegExp | undefined {

@@ -237,7 +237,7 @@ export class OwnMove {
       answeredMs: nowMs - this.#place.sinceMs,
       originalAt: this.#originalAt,
       misplaced: this.#misplaced.values().next().value,
-      isCopied: seenRun > 0 && this.#directoryCreatedMs > INCARNATION_EPOCH_MS + seenRun,
+      isCopied: this.#directoryCreatedMs > INCARNATION_EPOCH_MS + seenRun,
       answers: [...members.values()],
       isAnswerDue: [this.#previousAddress, ...awaited].some((each) => !this.#tried.has(each)),
       hasUnknownSeeds: this.#hasUnknownSeeds && hasOriginals,

@@ -143,6 +143,19 @@ async function restartProduction(s: AddressScenario, pauseMs: number): Promise<v
   await s.expectCluster('a b c');
 }
 
+test('a member that has never met the original does not admit its copy', async () => {
+  const s = await AddressScenario.begin();
+  s.move('a', 'x');
+  s.crash('c');
+  s.world.node('c').wipeDisk();
+  await s.start('c', 'a b c');
+  await s.world.runFor(5_000);
+  s.crash('b');
+  await s.start('x', 'x y z');
+  await s.world.runFor(10_000);
+  match(s.warningsOf('x'), /its member list has n3 at z/);
+});
+
 test('a member does not follow copies whose list has it elsewhere', async () => {
   const s = await AddressScenario.begin();
   s.move('a b', 'x y');
