@@ -569,6 +569,10 @@ export function requiresClientCertificates({ security }: NodeConfig): boolean {
   return security.tls?.clientCa !== undefined;
 }
 
+export function requiresTls({ security }: NodeConfig): boolean {
+  return security.tls !== undefined && security.isTlsRequired;
+}
+
 export type StorageOptions = NonNullable<NodeOptions['storage']>;
 
 const MIB = 1024 * 1024;

@@ -3,7 +3,7 @@
 // what has changed (access/user-precedence.ts).
 //
 //   { "format": 1, "users": [{ "name": "app", "rules": "on #scrypt:… ~app:* …" }], "retired": […],
-//     "requiresCertificates": false }
+//     "requiresCertificates": false, "requiresTls": true }
 
 import { existsSync } from 'node:fs';
 import { KvorumError } from '../../base/errors.ts';
@@ -21,6 +21,7 @@ export interface SavedUsers {
   readonly retired: readonly string[];
   /** Whether clients needed a certificate, which can take the place of a password. */
   readonly requiresCertificates: boolean;
+  readonly requiresTls: boolean;
 }
 
 /**
@@ -31,7 +32,7 @@ export async function readSavedUsers(directory: string): Promise<SavedUsers | un
   if (!existsSync(directory)) return undefined;
   const bytes = await readWhole(await openNodeDisk(directory), SAVED_USERS_NAME);
   if (bytes === undefined) return undefined;
-  const { format, users, retired = [], requiresCertificates } = JSON.parse(bytes.toString());
+  const { format, users, retired = [], ...rest } = JSON.parse(bytes.toString());
   const hasUsers = Array.isArray(users) && users.every(isRecord);
   if (format !== FORMAT || !hasUsers || !Array.isArray(retired)) {
     throw new KvorumError(
@@ -42,7 +43,8 @@ export async function readSavedUsers(directory: string): Promise<SavedUsers | un
   }
   for (const { name, rules } of users) parseUserRules(name, rules);
   for (const hash of retired) parseUserRules(DEFAULT_USER, `#${hash}`);
-  return { users, retired, requiresCertificates: requiresCertificates === true };
+  const requiresCertificates = rest.requiresCertificates === true;
+  return { users, retired, requiresCertificates, requiresTls: rest.requiresTls === true };
 }
 
 export async function saveUsers(directory: string, saved: SavedUsers): Promise<void> {

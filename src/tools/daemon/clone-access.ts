@@ -1,5 +1,5 @@
-// Keeps a clone as protected as its original. The password file, the ACL file and the authority of
-// client certificates are settings, which a copy of the data directory leaves behind. Elsewhere a
+// Keeps a clone as protected as its original. The password file, the ACL file and the
+// certificates are settings, which a copy of the data directory leaves behind. Elsewhere a
 // start without them is the operator's decision; in a clone it is an oversight that would open the
 // original's data. The directory records the settings of its last start (config/saved-users.ts),
 // and a refused start does not change that record, so the check holds at every restart.
@@ -9,13 +9,14 @@ import { printable } from '../../base/byte-text.ts';
 import { badOption } from '../../base/errors.ts';
 import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import { silentLog } from '../../base/host/node-log.ts';
+import { isLoopback, splitAddress } from '../../base/ids.ts';
 import { Rights } from '../../parts/access/rights.ts';
 import type { User, UserRecord } from '../../parts/access/user.ts';
 import { effectiveUsers } from '../../parts/access/user-precedence.ts';
 import { parseUserRules } from '../../parts/access/user-rules.ts';
 import { readAddressRecord } from '../../parts/storage/open-engine.ts';
 import { CATALOG } from '../../server/resp/command-table.ts';
-import { type NodeConfig, requiresClientCertificates } from '../config/node-config.ts';
+import { type NodeConfig, requiresClientCertificates, requiresTls } from '../config/node-config.ts';
 import { SAVED_USERS_NAME, type SavedUsers } from '../config/saved-users.ts';
 
 /** A message names at most this many losses, because an ACL file can have thousands of users. */
@@ -62,6 +63,22 @@ export function refuseWeakerAccess(
   const rest = losses.length > LOSSES_SHOWN ? `; and ${losses.length - LOSSES_SHOWN} more` : '';
   const why = `${config.dataDirectory} is a clone, and lacks its original's passwords or users`;
   throw badOption(`${why}: ${shown}${rest}`, FIX);
+}
+
+/** Throws BAD_OPTION if other machines could connect without the TLS that the original requires. */
+export function refuseWeakerTls(config: NodeConfig, saved: SavedUsers): void {
+  const { clientBind, dataDirectory, httpBind, security } = config;
+  const reachable = [clientBind, httpBind].find((bind) => !isLoopback(splitAddress(bind).host));
+  if (reachable === undefined || security.isOpen) return;
+  const lacksTls = saved.requiresTls && !requiresTls(config);
+  if (!lacksTls && (!saved.requiresCertificates || requiresClientCertificates(config))) return;
+  const why =
+    `${dataDirectory} is a clone, and other machines could reach ${reachable} without ` +
+    `${lacksTls ? 'TLS' : 'a client certificate'}, which its original requires`;
+  const fix =
+    "Give it the original's TLS settings, listen on 127.0.0.1, or add --insecure-no-auth if a " +
+    'firewall guards this network.';
+  throw badOption(why, fix);
 }
 
 function describeLoss(before: User, after: User | undefined): string | undefined {

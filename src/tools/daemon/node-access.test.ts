@@ -29,7 +29,7 @@ class Cluster {
   /** The value of KVORUM_PASSWORD. */
   password: string | undefined;
   passwordFile: string | undefined;
-  security: { tls?: { clientCa: string } } = {};
+  security: { tls?: { clientCa?: string }; isTlsRequired?: boolean; isOpen?: boolean } = {};
   readonly #directory = mkdtempSync(join(tmpdir(), 'kvorum-users-'));
   readonly #nodes = new Map<string, AccessControl>();
   #records: readonly UserRecord[] = [];
@@ -299,6 +299,24 @@ test('a clone needs certificates or a password if its original has certificates'
   await rejects(cluster.start('n1', ''), /would need no certificate/);
   cluster.password = 'test';
   await cluster.start('n1', '');
+});
+
+test('a clone that other machines can reach needs the TLS of its original', async (t) => {
+  const cluster = new Cluster(t);
+  const start = (security: Cluster['security']) => {
+    cluster.security = security;
+    return cluster.start('n1', '', '10.0.0.1');
+  };
+  cluster.password = 'production';
+  const original = { tls: { clientCa: 'clients.pem' }, isTlsRequired: true };
+  await start({ ...original, isTlsRequired: false });
+  await start(original);
+  await cluster.clone('n1');
+  await rejects(start({}), /could reach 10.0.0.1:1 without TLS/);
+  await rejects(start({ ...original, isTlsRequired: false }), /without TLS/);
+  await rejects(start({ ...original, tls: {} }), /without a client certificate/);
+  await start(original);
+  await start({ isOpen: true });
 });
 
 test('ACL LOAD removes a user from a clone for good', async (t) => {

@@ -20,10 +20,11 @@ import {
   type NodeConfig,
   refuseOpenClients,
   requiresClientCertificates,
+  requiresTls,
 } from '../config/node-config.ts';
 import { readSavedUsers, type SavedUsers } from '../config/saved-users.ts';
 import { readPassword } from '../config/user-sources.ts';
-import { isClone, refuseWeakerAccess } from './clone-access.ts';
+import { isClone, refuseWeakerAccess, refuseWeakerTls } from './clone-access.ts';
 import { findRecordedHashes, RetiredPasswords } from './retired-passwords.ts';
 import { UserFiles, type UserFilesParts } from './user-files.ts';
 
@@ -60,6 +61,7 @@ export async function openAccessControl(
   const access = await createAccessControl(config, parts, { decided, saved });
   if (await isClone(config.dataDirectory)) {
     refuseWeakerAccess(config, access.users, { decided, saved, isUnreadable });
+    if (saved !== undefined) refuseWeakerTls(config, saved);
   }
   refuseOpenClients(config, access.initialAccount.mayAll);
   return access;
@@ -120,7 +122,9 @@ export async function createAccessControl(
     return (await passwords.findMatchingSecret(password, hashes)) !== undefined;
   };
   const settings = settingsAtStart(users, saved?.users);
-  const isSaved = saved?.requiresCertificates === requiresClientCertificates(config);
+  const isSaved =
+    saved?.requiresCertificates === requiresClientCertificates(config) &&
+    saved.requiresTls === requiresTls(config);
   const access: AccessControl = new AccessControl({
     catalog: CATALOG,
     passwords,

@@ -25,6 +25,7 @@ import {
   type NodeConfig,
   refuseOpenClients,
   requiresClientCertificates,
+  requiresTls,
 } from '../config/node-config.ts';
 import { saveUsers } from '../config/saved-users.ts';
 import { captureFile, listUserFiles } from '../config/user-sources.ts';
@@ -89,9 +90,12 @@ export class UserFiles implements UserSettingsSource {
   }
 
   save(users: readonly UserRecord[]): Promise<void> {
-    const retired = this.#parts.retired.hashes;
-    const requiresCertificates = requiresClientCertificates(this.#config);
-    return saveUsers(this.#config.dataDirectory, { users, retired, requiresCertificates });
+    return saveUsers(this.#config.dataDirectory, {
+      users,
+      retired: this.#parts.retired.hashes,
+      requiresCertificates: requiresClientCertificates(this.#config),
+      requiresTls: requiresTls(this.#config),
+    });
   }
 
   async #readCurrentFiles(known: readonly UserRecord[]) {
