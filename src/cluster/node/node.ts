@@ -242,6 +242,10 @@ export class Node implements Store {
     return this.#map.wallMs();
   }
 
+  get timeLeadMs(): number {
+    return this.#map.time.leadMs();
+  }
+
   wallUs(): number {
     return this.#map.time.wallUs();
   }

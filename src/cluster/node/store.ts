@@ -92,7 +92,9 @@ export interface Store {
   readonly cluster: ClusterInfo;
   /** Returns cluster time in Unix milliseconds, against which keys expire. */
   wallMs(): number;
-  /** Returns cluster time in Unix microseconds. Each call returns a greater time. */
+  /** How far cluster time is ahead of the time that clients see; see ClusterTime.leadMs(). */
+  readonly timeLeadMs?: number | undefined;
+  /** Returns the time that clients see, in Unix microseconds. Each call returns a greater time. */
   wallUs(): number;
 }
 

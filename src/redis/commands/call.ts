@@ -114,6 +114,11 @@ export interface Environment {
   readonly settings: { readonly encodingLimits: EncodingLimits };
   /** Whether the keys of a command must be in one slot, as in Redis Cluster. */
   readonly isSingleSlot: boolean;
+  /**
+   * Converts a client's Unix time to cluster time if it is added. It is 0 unless the clocks were
+   * set far back (node/time/cluster-time.ts).
+   */
+  readonly timeLeadMs: number;
   readonly limits: {
     readonly keyBytesMax: number;
     readonly valueBytesMax: number;

@@ -4,6 +4,7 @@
 import { INT64_MAX, INT64_MIN, integer64, parseShortInteger } from '../../base/integer64.ts';
 import type { Change, WriteOutcome } from '../../dynamo/protocol/request.ts';
 import { KeyAccess } from './access/key-access.ts';
+import type { Call } from './call.ts';
 import { commandGroup, type Row } from './command.ts';
 import { oneKey } from './key-specs.ts';
 import { type PropertyName, readProperty } from './keys/key-properties.ts';
@@ -32,7 +33,7 @@ function expireRow(name: string, time: string, unit: ExpiryUnit, since: string):
       const keys = new KeyAccess(call);
       const conditions = expireConditions(args.slice(3));
       if ('refused' in conditions) return conditions.refused;
-      const expiry = expiryTime(args[2] as Buffer, unit, call.keys.nowMs(), name);
+      const expiry = expiryTime(args[2] as Buffer, unit, call, name);
       if (expiry.kind === 'refused') return expiry.reply;
       const key = args[1] as Buffer;
       const expiresAt = expiry.wallMs;
@@ -142,8 +143,8 @@ export type ExpiryTime =
 
 /**
  * Converts an expiry time from a client (seconds or milliseconds, relative or absolute) into
- * absolute milliseconds, and rejects what Redis rejects. The caller decides whether a negative time
- * is allowed. `command` is the name for the error text.
+ * cluster time, and rejects what Redis rejects. The caller decides whether a negative time is
+ * allowed. `command` is the name for the error text.
  *
  * The store keeps times in 53 bits and Redis in 64, so times after the year 287,396 are stored as
  * the last moment that fits.
@@ -151,19 +152,20 @@ export type ExpiryTime =
 export function expiryTime(
   word: Buffer,
   unit: ExpiryUnit,
-  nowMs: number,
+  { environment, keys }: Call,
   command: string,
 ): ExpiryTime {
+  const originMs = unit.isAbsolute ? environment.timeLeadMs : keys.nowMs();
   const short = parseShortInteger(word);
   // Such a time cannot overflow, so it needs no arithmetic on bigints, which is slow.
   if (short !== undefined) {
-    const wallMs = (unit.isSeconds ? short * 1_000 : short) + (unit.isAbsolute ? 0 : nowMs);
+    const wallMs = (unit.isSeconds ? short * 1_000 : short) + originMs;
     return { kind: 'at', wallMs: Math.min(wallMs, Number.MAX_SAFE_INTEGER) };
   }
   const given = integer64(word);
   if (given === undefined) return { kind: 'refused', reply: NOT_AN_INTEGER };
   const ms = unit.isSeconds ? given * 1000n : given;
-  const at = unit.isAbsolute ? ms : ms + BigInt(nowMs);
+  const at = ms + BigInt(originMs);
   if (ms > INT64_MAX || ms < INT64_MIN || at > INT64_MAX) {
     return { kind: 'refused', reply: invalidExpireTime(command) };
   }

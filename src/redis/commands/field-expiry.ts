@@ -41,12 +41,17 @@ const CONDITIONS = new Map<string, (current: number | undefined, wanted: number)
   ['lt', (current, wanted) => current === undefined || wanted < current],
 ]);
 
-/** Returns milliseconds since 1970. */
-function parseTime(call: Call, word: Buffer, { isAbsolute, isSeconds }: ExpiryUnit): number {
+/** Returns a cluster time. */
+function parseTime(call: Call, word: Buffer, unit: ExpiryUnit): number {
   const given = parseInteger(word);
   if (given < 0) fail('invalid expire time, must be >= 0');
-  const ms = (isSeconds ? 1_000 * given : given) + (isAbsolute ? 0 : nowOf(call));
+  const ms = (unit.isSeconds ? 1_000 * given : given) + originOf(call, unit);
   return ms <= FIELD_EXPIRY_MAX ? ms : throwReply(invalidExpireTime(call.command.name));
+}
+
+/** Returns the cluster time from which the times in this unit count. */
+function originOf(call: Call, { isAbsolute }: ExpiryUnit): number {
+  return isAbsolute ? call.environment.timeLeadMs : nowOf(call);
 }
 
 function nowOf({ transaction }: Call): number {
@@ -201,7 +206,7 @@ function getExpiries(call: Call, keys: CollectionKeys, unit: ExpiryUnit): Steps<
   const names = parseOnlyFields(call);
   return visitFields(call, { hash, names, missing: NO_FIELD }, ({ expiresAt }) => {
     if (expiresAt === undefined) return NO_EXPIRY;
-    const ms = unit.isAbsolute ? expiresAt : expiresAt - nowOf(call);
+    const ms = expiresAt - originOf(call, unit);
     return unit.isSeconds ? Math.ceil(ms / 1_000) : ms;
   });
 }

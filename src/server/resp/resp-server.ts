@@ -289,6 +289,10 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#sentinelDependencies = this.#deriveSentinelDependencies();
   }
 
+  get timeLeadMs(): number {
+    return this.node.timeLeadMs ?? 0;
+  }
+
   #deriveSentinelDependencies(): ConnectionDependencies {
     const index = indexSentinelCommands(COMMAND_INDEX.commands, this.sentinel.isLoginOptional);
     return {

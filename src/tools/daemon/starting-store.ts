@@ -181,6 +181,10 @@ export class StartingStore implements Store {
     return this.node?.wallMs() ?? this.#wallMs();
   }
 
+  get timeLeadMs(): number | undefined {
+    return this.node?.timeLeadMs;
+  }
+
   wallUs(): number {
     return this.node?.wallUs() ?? this.#wallMs() * 1_000;
   }

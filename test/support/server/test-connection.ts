@@ -87,6 +87,7 @@ export function testServer(
     databases: new DatabaseGate(store, { ...parts, ...host }),
     commands: COMMAND_INDEX,
     node: store,
+    timeLeadMs: 0,
     get isSingleSlot() {
       return this.redirect === 'moved';
     },

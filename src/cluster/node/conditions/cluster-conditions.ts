@@ -157,7 +157,7 @@ function findDistantClusterTime(aheadMs: number | undefined): HealthCondition[] 
     aheadMs > 0
       ? `${distance} ahead of the clocks, because a step back would revive expired keys`
       : `${distance} behind the clocks, because a step would end locks early`;
-  const problem = `cluster time, which TIME and EXPIREAT use, is ${cause}`;
+  const problem = `cluster time, by which keys expire, is ${cause}`;
   const wait = `wait about ${formatDuration(estimateReturnMs(aheadMs))} for it to return`;
   const advice = `${wait}, or stop all nodes and start them again, which takes that step`;
   return [{ kind: 'clock', name: 'the cluster', problem, advice }];

@@ -118,6 +118,32 @@ test('cluster time waits for clocks that step back, and never goes back itself',
   }
 });
 
+test('clients see clocks that step far back, until cluster time has met them', () => {
+  for (const size of [1, 2, 3]) {
+    const node = Observer.synchronized(size);
+    node.time.wallUs();
+    node.off.fill(-30_000);
+    node.gossip(size === 1 ? 0 : 3_000);
+    ok(node.time.leadMs() > 29_000);
+    for (let round = 0; round < 1_000; round++) {
+      const shownMs = node.gossip().time.wallUs() / 1_000;
+      ok(Math.abs(shownMs + 30_000 - node.trueMs) <= 2, `${size} clocks, round ${round}`);
+    }
+    equal(node.time.leadMs(), 0);
+    node.off.fill(-35_000);
+    equal(node.gossip(3_000).time.leadMs(), 0, 'a small step is not shown');
+  }
+});
+
+test('clients do not see a minority of clocks that steps back, also in turns', () => {
+  const node = Observer.synchronized(3);
+  node.off[1] = -HOUR_MS;
+  equal(node.gossip(5_000).time.leadMs(), 0);
+  node.off.splice(0, 2, -HOUR_MS, 0);
+  equal(node.time.leadMs(), 0);
+  equal(node.gossip(5_000).time.leadMs(), 0);
+});
+
 test('a majority that is far ahead is followed as soon as its clocks are read again', () => {
   for (const off of [
     [HOUR_MS, HOUR_MS, HOUR_MS],

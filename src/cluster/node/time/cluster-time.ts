@@ -8,6 +8,8 @@
 //   or when the own clock jumps, an _inquiry_ reads the clocks again (clock-inquiry.ts).
 // - It does not follow a step back, which would revive expired keys. Only a node that is far ahead
 //   of the clocks and of another member steps back, because the others ignore its time.
+// - After a large step back it therefore has a _lead_ for a long time. The clocks of clients are
+//   right, so TIME omits the lead, and commands add it to the Unix times that they are given.
 // - It never stays behind the time in a frame, so that a key which has expired on one node is not
 //   live on another (replication/register/expiry-rules.ts). All nodes thus follow the foremost,
 //   which stops gaining as soon as it is ahead of the median, even if its monotonic clock is fast.
@@ -32,10 +34,13 @@ const LOSS_RATE = 1 / 8;
 /** Tolerated clock deviation. Beyond it, a clock is reported, or cluster time steps forward. */
 const CLOCK_TOLERANCE_MS = 3_000;
 
-/** The time of a node is ignored if it is this far ahead of the clocks and of the other nodes. */
+/**
+ * Cluster time that is further ahead of the clocks needs most of a minute to return. Clients then
+ * see the clocks instead, and the other nodes ignore that time unless they share it.
+ */
 const LEAD_MS_MAX = 6_000;
 
-/** A node steps back only if it has been apart from the clocks for this long. */
+/** Such a lead counts only after this time, in which every clock is read again. */
 const STEP_BACK_DELAY_MS = 2_000;
 
 /** A distance between cluster time and the clocks is reported if it is this large for this long. */
@@ -91,8 +96,10 @@ export class ClusterTime {
   #apartSinceMs: number | undefined;
   /** The monotonic time at which a majority of clocks became known. */
   #majorityKnownMs: number | undefined;
+  /** Whether the lead has exceeded LEAD_MS_MAX, and has not been used up since. */
+  #isLeadHidden = false;
   #reachedMs = 0;
-  #reachedUs = 0;
+  #shownUs = 0;
   /** Our own clock had passed this time before the node started. */
   #pastMs = 0;
 
@@ -144,7 +151,6 @@ export class ClusterTime {
     if (this.#offset <= Math.max(clocks, clusterMs - askedMs) + LEAD_MS_MAX) return;
     this.#offset = Math.max(clocks, this.#offsetOf(clusterMs));
     this.#reachedMs = 0;
-    this.#reachedUs = 0;
   }
 
   /** Records the wall clock `sentMs` of a message that has just arrived from `machine`. */
@@ -195,16 +201,32 @@ export class ClusterTime {
     return this.#reachedMs;
   }
 
-  /** Returns the cluster time in Unix microseconds. Like Clock.wallUs(), it never repeats. */
+  /** Returns how far cluster time is ahead of the time that clients see. It is usually 0. */
+  leadMs(): number {
+    this.wallMs();
+    if (!this.#isLeadHidden) return 0;
+    return Math.max(
+      0,
+      Math.round(this.#measureDistance(this.#offset as number, this.#reviewedOwn)),
+    );
+  }
+
+  /**
+   * Returns the time that clients see, in Unix microseconds. Like Clock.wallUs(), it is greater at
+   * each call, unless the clocks were set far back.
+   */
   wallUs(): number {
-    const fromUs = this.wallMs() * 1_000;
+    const leadMs = this.leadMs();
+    const fromUs = (this.wallMs() - leadMs) * 1_000;
     const ownUs = this.#clock.wallUs();
     const offset = Math.abs(ownUs - fromUs) < ROUNDING_MS * 1_000 ? undefined : this.#offset;
-    const exactUs = offset === undefined ? ownUs : (this.#clock.monotonicMs() + offset) * 1_000;
+    const exactUs =
+      offset === undefined ? ownUs : (this.#clock.monotonicMs() + offset - leadMs) * 1_000;
     const nowUs = Math.min(Math.max(Math.floor(exactUs), fromUs), fromUs + 999);
     if (!this.isSynchronized) return nowUs;
-    this.#reachedUs = Math.max(nowUs, this.#reachedUs + 1);
-    return this.#reachedUs;
+    const isSetBack = this.#shownUs - nowUs > DISTANCE_MS_MAX * 1_000;
+    this.#shownUs = isSetBack ? nowUs : Math.max(nowUs, this.#shownUs + 1);
+    return this.#shownUs;
   }
 
   /**
@@ -311,9 +333,12 @@ export class ClusterTime {
     this.#offset = offset;
     this.#reviewedOwn = own;
     this.#target = chooseTarget(live, { offset, own });
-    const isApart = Math.abs(this.#measureDistance(offset, own)) > DISTANCE_MS_MAX;
-    const isSettled = this.#inquiryMs === undefined;
-    this.#apartSinceMs = isApart && isSettled ? (this.#apartSinceMs ?? nowMs) : undefined;
+    const aheadMs = this.#measureDistance(offset, own);
+    const isApart = Math.abs(aheadMs) > DISTANCE_MS_MAX && this.#inquiryMs === undefined;
+    this.#apartSinceMs = isApart ? (this.#apartSinceMs ?? nowMs) : undefined;
+    const hasLasted = isAlone || this.#elapsedMs(this.#apartSinceMs) >= STEP_BACK_DELAY_MS;
+    if (aheadMs > LEAD_MS_MAX && hasLasted) this.#isLeadHidden = true;
+    else if (aheadMs < ROUNDING_MS) this.#isLeadHidden = false;
   }
 
   /**

@@ -157,8 +157,8 @@ export async function restore(call: Call): Promise<Reply> {
   const ms = Number(integer64(ttl));
   if (Number.isNaN(ms)) return refuse(NOT_AN_INTEGER);
   if (ms < 0) return refuse(error('ERR Invalid TTL value, must be >= 0'));
-  const at = ms === 0 || options.isAbsolute ? ms : call.keys.nowMs() + ms;
-  const expiresAt = Math.min(at, Number.MAX_SAFE_INTEGER);
+  const originMs = options.isAbsolute ? environment.timeLeadMs : call.keys.nowMs();
+  const expiresAt = ms === 0 ? 0 : Math.min(originMs + ms, Number.MAX_SAFE_INTEGER);
   const type = collectionTypeOfDump(payload);
   if (type !== undefined) {
     return onLeader((_, leaderKeys) =>

@@ -13,8 +13,10 @@ interface FoundValue extends Pick<LiveValue, 'excerpt' | 'expiresAt' | 'isCollec
   readonly value: { readonly length: number };
 }
 
-interface ClusterTime {
-  nowMs(): number;
+/** The parts of a call that tell the time. */
+export interface TimeSource {
+  readonly keys: Pick<Call['keys'], 'nowMs'>;
+  readonly environment: Pick<Call['environment'], 'timeLeadMs'>;
 }
 
 export interface KeyProperty {
@@ -22,7 +24,7 @@ export interface KeyProperty {
   readonly missing: Reply;
   /** Whether the command fails like GET on a collection or on siblings that were not merged. */
   readonly needsString?: true;
-  of(found: FoundValue, time: ClusterTime): Reply;
+  of(found: FoundValue, time: TimeSource): Reply;
 }
 
 const NO_KEY = -2;
@@ -32,9 +34,12 @@ const STRING_TYPE = simple('string');
 function expiryProperty(unitMs: number, since: 'now' | 'epoch'): KeyProperty {
   return {
     missing: NO_KEY,
-    of({ expiresAt }, time) {
+    of({ expiresAt }, { environment, keys }) {
       if (expiresAt === 0) return NO_EXPIRY;
-      const ms = since === 'epoch' ? expiresAt : Math.max(0, expiresAt - time.nowMs());
+      const ms = Math.max(
+        0,
+        expiresAt - (since === 'epoch' ? environment.timeLeadMs : keys.nowMs()),
+      );
       return unitMs === 1 ? ms : Math.floor((ms + unitMs / 2) / unitMs);
     },
   };
@@ -56,11 +61,7 @@ export const KEY_PROPERTIES = {
 export type PropertyName = keyof typeof KEY_PROPERTIES;
 export const PROPERTY_NAMES = Object.keys(KEY_PROPERTIES) as readonly PropertyName[];
 
-export function propertyReply(
-  property: KeyProperty,
-  outcome: GetOutcome,
-  time: ClusterTime,
-): Reply {
+export function propertyReply(property: KeyProperty, outcome: GetOutcome, time: TimeSource): Reply {
   if (outcome.kind === 'no-answer') return readFailedReply(outcome);
   if (outcome.kind === 'missing') return property.missing;
   const refusal = property.needsString && readErrorReply(outcome);
@@ -69,6 +70,6 @@ export function propertyReply(
 
 /** Runs a command that returns a property of the key in its first argument. */
 export function readProperty(call: Call, name: PropertyName) {
-  const toReply = (outcome: GetOutcome) => propertyReply(KEY_PROPERTIES[name], outcome, call.keys);
+  const toReply = (outcome: GetOutcome) => propertyReply(KEY_PROPERTIES[name], outcome, call);
   return new KeyAccess(call).readThen(call.args[1] as Buffer, toReply, WITHOUT_BYTES);
 }

@@ -177,7 +177,8 @@ async function writeCopy(
   }
   const payload = await dumpKey(call, call.args[1] as Buffer);
   if (!Buffer.isBuffer(payload)) return { reply: payload ?? 0 };
-  const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
+  const unixMs = expiresAt === 0 ? 0 : expiresAt - call.environment.timeLeadMs;
+  const words = [key, String(unixMs), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
   assert(call.keys.runWrite !== undefined, 'a transaction uses only one keyspace');
   const { reply, dot } = await call.keys.runWrite(callOf({ ...call, keyspace }, 'restore', words));
   if (!isError(reply)) return { expiresAt, context: dot && [dot] };

@@ -115,10 +115,10 @@ function parseOptions(args: readonly Buffer[]): Options {
 }
 
 /** Returns the expiry time that the options set, if any. */
-function parseExpiry(options: Options, nowMs: number): number | undefined {
+function parseExpiry(options: Options, call: Call): number | undefined {
   for (const [option, unit] of UNITS) {
     const word = options.get(option);
-    const expiry = word && parseSetExpiry(word, unit, nowMs, 'increx');
+    const expiry = word && parseSetExpiry(word, unit, call, 'increx');
     if (expiry) return expiry.kind === 'at' ? expiry.wallMs : throwReply(expiry.reply);
   }
   return options.has('enx') ? fail('ENX flag requires an expiration') : undefined;
@@ -127,13 +127,14 @@ function parseExpiry(options: Options, nowMs: number): number | undefined {
 function increment<Value>(
   numbers: Arithmetic<Value>,
   keys: CollectionKeys,
-  { key, options }: { readonly key: Buffer; readonly options: Options },
+  { call, options }: { readonly call: Call; readonly options: Options },
 ): Reply {
+  const key = call.args[1] as Buffer;
   const by = numbers.parse(options.get('byint') ?? options.get('byfloat') ?? ONE, 'Increment');
   const lower = numbers.parseBound(options.get('lbound'), 'LBOUND');
   const upper = numbers.parseBound(options.get('ubound'), 'UBOUND');
   if (numbers.isBelow(upper, lower)) fail("LBOUND can't be greater than UBOUND");
-  const expiry = parseExpiry(options, keys.nowMs);
+  const expiry = parseExpiry(options, call);
   const stored = keys.peekString(key);
   const old = stored === undefined ? numbers.zero : numbers.parse(stored.value, 'value');
   const sum = numbers.add(old, by);
@@ -170,8 +171,8 @@ export const BOUNDED_COUNTER_COMMANDS = commandGroup('string', [
       `[${EXPIRIES} | PERSIST] [ENX]`,
     summary: 'Adds to a number within bounds; returns the number and the amount that was added.',
     since: '8.8.0',
-    run: onLeader(({ args }: Call, keys) => {
-      const request = { key: args[1] as Buffer, options: parseOptions(args) };
+    run: onLeader((call: Call, keys) => {
+      const request = { call, options: parseOptions(call.args) };
       if (request.options.has('byfloat')) return increment(FLOATS, keys, request);
       return increment(INTEGERS, keys, request);
     }),

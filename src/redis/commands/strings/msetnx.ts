@@ -70,12 +70,13 @@ function setAllIfAbsent(call: Call): MaybePromise<Reply> {
   return thenOrNow(reading, () => refusal ?? setAll(call, 1));
 }
 
-function* setAllExpiring({ args }: Call, keys: CollectionKeys): Steps<Reply> {
+function* setAllExpiring(call: Call, keys: CollectionKeys): Steps<Reply> {
+  const { args } = call;
   const count = parseAtLeast(args[1], 1, BAD_KEY_COUNT);
   if (count >= 2 ** 31) fail(BAD_KEY_COUNT);
   const from = 2 + 2 * count;
   if (from > args.length) fail('wrong number of key-value pairs');
-  const options = parseSetOptions(args, keys.nowMs, { command: 'msetex', from });
+  const options = parseSetOptions(call, { command: 'msetex', from });
   if (options.kind === 'refused') return options.reply;
   const { condition, expiresAt } = options;
   const names = args.slice(2, from).filter((_, at) => at % 2 === 0);

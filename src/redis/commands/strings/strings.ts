@@ -71,7 +71,7 @@ export const STRING_COMMANDS = commandGroup('string', [
       if (args.length === 3) {
         return keys.writeThen(key, { kind: 'put', value, expiresAt: 'default' }, writtenReply);
       }
-      const options = parseSetOptions(args, call.keys.nowMs());
+      const options = parseSetOptions(call);
       if (options.kind === 'refused') return options.reply;
       const { comparison, expiresAt, condition, returnPrevious } = options;
       if (comparison !== undefined) {
@@ -196,10 +196,10 @@ const SYNTAX: SetOptions = { kind: 'refused', reply: SYNTAX_ERROR };
  * different conditions or expiry options are a syntax error.
  */
 export function parseSetOptions(
-  args: readonly Buffer[],
-  nowMs: number,
+  call: Call,
   { command, from }: { readonly command: 'set' | 'msetex'; readonly from: number } = SET_OPTIONS,
 ): SetOptions {
+  const { args } = call;
   let rule = 'none';
   let comparison: Comparison | undefined;
   let expiry = 'none';
@@ -222,7 +222,7 @@ export function parseSetOptions(
   const condition = rule === 'nx' ? 'absent' : rule === 'xx' ? 'present' : undefined;
   let expiresAt: PutExpiry = expiry === 'keep' ? 'keep' : 'default';
   if (time !== undefined) {
-    const parsed = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, command);
+    const parsed = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, call, command);
     if (parsed.kind === 'refused') return parsed;
     expiresAt = parsed.wallMs;
   }
@@ -236,14 +236,14 @@ export function parseSetOptions(
 export function parseSetExpiry(
   time: Buffer,
   unit: ExpiryUnit,
-  nowMs: number,
+  call: Call,
   command: string,
 ): ExpiryTime {
   const amount = parseShortInteger(time) ?? integer64(time);
   if (amount !== undefined && amount <= 0) {
     return { kind: 'refused', reply: invalidExpireTime(command) };
   }
-  return expiryTime(time, unit, nowMs, command);
+  return expiryTime(time, unit, call, command);
 }
 
 function orderOfSet(args: readonly Buffer[]): Order {

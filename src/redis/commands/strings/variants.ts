@@ -29,7 +29,7 @@ function setExpiringRow(name: string, time: string, unit: ExpiryUnit, since: str
     since,
     run(call) {
       const [, key, time, value] = call.args as readonly [Buffer, Buffer, Buffer, Buffer];
-      const expiry = parseSetExpiry(time, unit, call.keys.nowMs(), name);
+      const expiry = parseSetExpiry(time, unit, call, name);
       if (expiry.kind === 'refused') return expiry.reply;
       const change = { kind: 'put', value, expiresAt: expiry.wallMs } as const;
       return new KeyAccess(call).writeThen(key, change, writtenReply);
@@ -112,10 +112,9 @@ function getAndExpire(call: Call): Reply | Promise<Reply> {
   if (args.length === 2) return keys.readThen(key, valueReply);
   const option = parseExpiryOption(args);
   if (option === undefined) return SYNTAX_ERROR;
-  const nowMs = call.keys.nowMs();
   const words = ['0'];
   if (option.unit !== undefined) {
-    const expiry = parseSetExpiry(option.time, option.unit, nowMs, 'getex');
+    const expiry = parseSetExpiry(option.time, option.unit, call, 'getex');
     if (expiry.kind === 'refused') {
       // Redis checks for the key before it validates the expiry.
       return keys.readThen(key, (outcome) => {
@@ -124,7 +123,7 @@ function getAndExpire(call: Call): Reply | Promise<Reply> {
       });
     }
     words[0] = String(expiry.wallMs);
-    if (expiry.wallMs <= nowMs) words.push('past');
+    if (expiry.wallMs <= call.keys.nowMs()) words.push('past');
   }
   const edit: Edit = {
     kind: 'edit',

@@ -47,6 +47,7 @@ const ENVIRONMENT: Environment = {
   commands: { find: needsNode, named: needsNode },
   settings: { encodingLimits: DEFAULT_ENCODING_LIMITS },
   isSingleSlot: false,
+  timeLeadMs: 0,
   limits: {
     keyBytesMax: Number.POSITIVE_INFINITY,
     valueBytesMax: Number.POSITIVE_INFINITY,

@@ -67,7 +67,7 @@ export const SERVER_COMMANDS = serverCommands('server', [
     traits: { ...KEYLESS, inScript: 'allowed' },
     categories: '@fast',
     tips: 'nondeterministic_output',
-    summary: 'Returns the time by which keys expire: Unix seconds and microseconds.',
+    summary: 'Returns the time of the cluster: Unix seconds and microseconds.',
     since: '2.6.0',
     run({ store }) {
       const nowUs = store.wallUs();

@@ -2,12 +2,13 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { OLDEST_RELEASE, OWN_RELEASE } from '../../../../../src/base/release.ts';
+import { OLDEST_RELEASE } from '../../../../../src/base/release.ts';
 import { RedisCluster } from '../../../../cluster/redis-cluster.ts';
 import { decideFirstTopology } from '../../../../runs/spread-keyspaces.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
 const HOUR_MS = 3_600_000;
+const PUSH_SCRIPT = "return redis.call('RPUSH', KEYS[1], 'v')";
 /** Background work would only slow these tests down. */
 const QUIET = { storage: {}, antiEntropyMs: 600_000, purgePauseMs: 600_000 };
 
@@ -17,6 +18,7 @@ interface Shape {
   readonly hasNodeDown?: boolean;
   /** With the oldest release, no answer contains a clock, as during an upgrade. */
   readonly release?: number;
+  readonly requestMs?: number;
 }
 
 class Scenario {
@@ -31,8 +33,8 @@ class Scenario {
     this.names = names;
   }
 
-  static async begin({ size, hasNodeDown, release = OWN_RELEASE }: Shape): Promise<Scenario> {
-    const cluster = await RedisCluster.started(new SimWorld(size), size, { ...QUIET, release });
+  static async begin({ size, hasNodeDown, ...options }: Shape): Promise<Scenario> {
+    const cluster = await RedisCluster.started(new SimWorld(size), size, { ...QUIET, ...options });
     if (size > 1) await decideFirstTopology(cluster);
     await cluster.world.runFor(1_000);
     if (!hasNodeDown) return new Scenario(cluster, cluster.names);
@@ -132,6 +134,26 @@ test('a machine that wakes up among running machines uses their time at once', a
   ok(Number(await scenario.send('n1', 'PTTL', 'fresh')) > 4_000);
 });
 
+test('a new leader accepts the writes of a machine that has slept for a moment', async () => {
+  const scenario = await Scenario.begin({ size: 3, requestMs: 5_000 });
+  const { names, world } = scenario;
+  let length = 0;
+  const push = async (name: string) => {
+    equal(await scenario.send(name, 'EVAL', PUSH_SCRIPT, 1, 'list'), ++length);
+  };
+  // By an old reading of the leader's clock, a write seems to be older than the election.
+  for (const sleeper of [...names, ...names]) {
+    for (const name of names) await push(name);
+    world.node(sleeper).suspend();
+    await world.runFor(1_500);
+    await push(names.find((name) => name !== sleeper)!);
+    world.node(sleeper).wake();
+    const wokenMs = world.nowMs;
+    await push(sleeper);
+    ok(world.nowMs - wokenMs < 300, `${sleeper}: ${world.nowMs - wokenMs} ms`);
+  }
+});
+
 test('a write whose client times out during an inquiry overwrites no newer value', async () => {
   const scenario = await Scenario.begin({ size: 3 });
   const { cluster, world } = scenario;
@@ -185,6 +207,40 @@ for (const size of [1, 3]) {
     }
     ok(scenario.distanceMs() < 5, `${scenario.distanceMs()} ms`);
     deepEqual(scenario.listClockProblems(), []);
+  });
+}
+
+for (const size of [1, 3]) {
+  test(`Unix times follow ${size} clocks that go back a year, and no key returns`, async () => {
+    const scenario = await Scenario.begin({ size });
+    const { names, world } = scenario;
+    const send = scenario.send.bind(scenario, names.at(-1)!);
+    await send('SET', 'token', 'valid', 'PX', 100);
+    await send('RPUSH', 'list', 'a');
+    const dump = (await send('DUMP', 'list')) as string;
+    await world.runFor(200);
+    scenario.stepAll(-365 * 24 * HOUR_MS);
+    await world.runFor(size === 1 ? 0 : 4_000);
+    const nowMs = world.node('n1').quartz.wallMs();
+    const [seconds] = (await send('TIME')) as string[];
+    ok(Math.abs(1_000 * Number(seconds) - nowMs) < 1_100);
+
+    const endMs = nowMs + 5_000;
+    await send('SET', 'set', 'v', 'PXAT', endMs);
+    await send('MSETEX', 1, 'msetex', 'v', 'PXAT', endMs);
+    await send('INCREX', 'increx', 'PXAT', endMs);
+    await send('GETEX', 'increx', 'PXAT', endMs);
+    await send('PEXPIREAT', 'list', endMs);
+    await send('RESTORE', 'restored', endMs, dump, 'ABSTTL');
+    await send('HSETEX', 'hash', 'PXAT', endMs, 'FIELDS', 1, 'f', 'v');
+    const keys = ['set', 'msetex', 'increx', 'list', 'restored'];
+    const endsMs = [await send('HPEXPIRETIME', 'hash', 'FIELDS', 1, 'f')].flat();
+    for (const key of keys) endsMs.push(await send('PEXPIRETIME', key));
+    for (const ms of endsMs) ok(Math.abs(Number(ms) - endMs) < 300, `${endsMs} for ${endMs}`);
+    await world.runFor(endMs - 200 - world.node('n1').quartz.wallMs());
+    equal(await send('EXISTS', 'token', 'hash', ...keys), 6);
+    await world.runFor(1_200);
+    equal(await send('EXISTS', 'token', 'hash', ...keys), 0);
   });
 }
 

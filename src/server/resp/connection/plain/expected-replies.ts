@@ -19,7 +19,7 @@ import type {
 import { NO_RANGES } from '../../../../parts/datatypes/strings/excerpt.ts';
 import { countRead, newestOf } from '../../../../redis/commands/access/key-access.ts';
 import { writtenCount } from '../../../../redis/commands/access/outcome-replies.ts';
-import { propertyReply } from '../../../../redis/commands/keys/key-properties.ts';
+import { propertyReply, type TimeSource } from '../../../../redis/commands/keys/key-properties.ts';
 import { replyOfFailure } from '../../../../redis/commands/replies/error-replies.ts';
 import { bytesOf, OK, type Reply } from '../../../../redis/commands/replies/reply.ts';
 import {
@@ -75,6 +75,7 @@ export class ExpectedReplies implements PreparedReplies {
   /** The command that is being offered to the store. */
   command = COMMANDS[0] as PlainCommand;
   readonly #dependencies: ExpectedRepliesDependencies;
+  readonly #time: TimeSource;
   readonly #requests: RequestTable;
   readonly #held: HeldReplies;
   readonly #replies: RespWriter;
@@ -84,6 +85,8 @@ export class ExpectedReplies implements PreparedReplies {
 
   constructor(dependencies: ExpectedRepliesDependencies, parts: ExpectedRepliesParts) {
     this.#dependencies = dependencies;
+    const { server, store } = dependencies;
+    this.#time = { keys: { nowMs: () => store.wallMs() }, environment: server };
     this.#requests = parts.requests;
     this.#held = parts.held;
     this.#replies = parts.held.encoded;
@@ -118,11 +121,6 @@ export class ExpectedReplies implements PreparedReplies {
     return this.#isKv ? COPIED_BYTES_MAX : Number.POSITIVE_INFINITY;
   }
 
-  /** Returns cluster time, for the properties of keys. */
-  nowMs(): number {
-    return this.#dependencies.store.wallMs();
-  }
-
   waitForKey(): boolean {
     return this.#wait.noteOnDisk();
   }
@@ -136,7 +134,7 @@ export class ExpectedReplies implements PreparedReplies {
     }
     const { property } = this.command;
     if (property !== undefined) {
-      this.#replies.write(property.of(found, this));
+      this.#replies.write(property.of(found, this.#time));
       return this.#expect(state);
     }
     if (value.length <= COPIED_BYTES_MAX) {
@@ -220,7 +218,7 @@ export class ExpectedReplies implements PreparedReplies {
     const read = outcome as GetOutcome;
     countRead(server.counters, read.kind);
     const { property } = commandOfState(state);
-    if (property !== undefined) return propertyReply(property, read, this);
+    if (property !== undefined) return propertyReply(property, read, this.#time);
     return isKv ? readReply(store, session.keyspace, read) : valueReply(read);
   }
 
