@@ -43,10 +43,13 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
       summary: 'List all keyspaces',
       right: 'info',
       returns: ['All keyspaces.', ListResponse],
-      run: ({ node: { keyspaceChanges } }) => ({
-        keyspaces: keyspaceChanges.report().map((each) => withOptions(format, each)),
-        dropping: keyspaceChanges.reportDropped(),
-      }),
+      async run({ node: { keyspaceChanges, members } }) {
+        await members.surveyProgress();
+        return {
+          keyspaces: keyspaceChanges.report().map((each) => withOptions(format, each)),
+          dropping: keyspaceChanges.reportDropped(),
+        };
+      },
     }),
     route('GET /v1/keyspaces/:keyspace', {
       id: 'getKeyspace',
@@ -55,7 +58,8 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
       params: KeyspaceParams,
       returns: ['The keyspace.', ReportResponse],
       problems: NO_KEYSPACE,
-      run({ node, params }) {
+      async run({ node, params }) {
+        await node.members.surveyProgress();
         const reports = node.keyspaceChanges.report();
         return withOptions(format, findKeyspace(reports, params.keyspace) as KeyspaceReport);
       },

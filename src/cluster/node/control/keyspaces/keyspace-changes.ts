@@ -24,7 +24,7 @@ import {
   withoutKeyspace,
 } from '../../../topology/keyspace-steps.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
-import { type AgreedTopology, ARRIVED } from '../../../topology/topology.ts';
+import type { AgreedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ChangeOutcome, Confirmation, MemberChanges } from '../members/member-changes.ts';
 import { findErasing } from './keyspace-eraser.ts';
@@ -313,14 +313,13 @@ export class KeyspaceChanges {
       haveSameQuorums(applyPins(definition, pins), definition);
     const isPlanned = moving !== undefined && hasArrived(moving.quorums);
     if (hasArrived(quorums) && (moving === undefined || isPlanned)) return undefined;
-    const left = topology.slotsWhere((slot) => {
-      return !isPlanned || topology.stageOf(definition.number, slot) !== ARRIVED;
-    });
+    const moves = isPlanned ? this.#dependencies.members.progress.moves : undefined;
+    const shareLeft = moves === undefined ? 1 : moves.slotsLeft / Math.max(1, moves.slotsTotal);
     return {
       to: quorumsOf(definition),
       state: isPlanned ? 'moving' : 'waiting',
       slotsTotal: SLOT_COUNT,
-      slotsLeft: left.size,
+      slotsLeft: Math.ceil(shareLeft * SLOT_COUNT),
       waitsFor: this.downMembers,
     };
   }

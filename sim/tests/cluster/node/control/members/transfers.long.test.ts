@@ -17,8 +17,11 @@ const KEYS_PER_COMMAND = 100;
 /** Most of the data is in tables. */
 const STORAGE = { memtableBytesMax: 256 * 1024, releasedWaitMs: 100 };
 
-async function startFilled(size: number): Promise<KeyspaceScenario> {
-  const scenario = await KeyspaceScenario.start(size, { storage: STORAGE });
+async function startFilled(
+  size: number,
+  options: { moveBytesPerSecond?: number } = {},
+): Promise<KeyspaceScenario> {
+  const scenario = await KeyspaceScenario.start(size, { ...options, storage: STORAGE });
   for (let first = 0; first < KEYS; first += KEYS_PER_COMMAND) {
     const words = Array.from({ length: KEYS_PER_COMMAND }, (_, offset) => {
       const key = `key:${first + offset}`;
@@ -157,6 +160,16 @@ for (const [shape, listCommands] of Object.entries(SHAPES)) {
     }
   });
 }
+
+test('a keyspace whose N rises reports its slots while they are copied', async () => {
+  const scenario = await startFilled(4, { moveBytesPerSecond: 100_000 });
+  const { keyspaceChanges, members } = scenario.node();
+  await scenario.alter('default', { n: 4 });
+  await scenario.world.runFor(2_000);
+  await scenario.world.settle(members.surveyProgress());
+  const { slotsLeft = 0, slotsTotal = 0 } = keyspaceChanges.report()[0]?.change ?? {};
+  ok(slotsLeft > 0.05 * slotsTotal && slotsLeft < 0.95 * slotsTotal, `${slotsLeft} slots`);
+});
 
 test('each tranche takes one topology, and waits for no timeout', async (t) => {
   t.mock.getter(MoveProgress.prototype, 'slotBytes', () => 1e9);
