@@ -80,8 +80,74 @@ const EXCUSED: Readonly<Record<Excuse, readonly string[]>> = {
   'reserved-key': ['0 1-4 BLMOVE p q LEFT RIGHT 0 → "1"', '1 2-3 RPUSH p 1 → 1; LLEN q → 0'],
 };
 
-for (const [name, lines] of Object.entries(CANARIES)) {
+/** The transaction has read `a` before the SET, so it is ordered first, but it commits later. */
+const TRANSACTION = '0 1-8 MULTI INCR a, INCR b, INCR c → [1,1,1]';
+const RACE = [TRANSACTION, '1 2-3 SET a 500 → "OK"'];
+
+const READS_OF_RACING_SETS: Readonly<Record<string, readonly string[]>> = {
+  'MGET shows the SET without the transaction': [...RACE, '2 4-5 MGET a b c → ["500",null,null]'],
+  'EXISTS counts the SET without the transaction': [...RACE, '2 4-5 EXISTS b a c → 1'],
+  'MGET shows two SETs without the transaction': [
+    ...RACE,
+    '3 2-3 SET c 600 → "OK"',
+    '2 4-5 MGET a b c → ["500",null,"600"]',
+  ],
+  'two reads show the SET without the transaction': [
+    ...RACE,
+    '2 4-5 MGET b a → [null,"500"]; EXISTS a c → 1; GET b → null',
+  ],
+};
+
+const CANARIES_BESIDE_RACING_SETS: Readonly<Record<string, readonly string[]>> = {
+  'MGET shows the SET and half of the transaction': [
+    ...RACE,
+    '2 4-5 MGET a b c → ["500","1",null]',
+  ],
+  'EXISTS counts the SET and half of the transaction': [...RACE, '2 4-5 EXISTS a b c → 2'],
+  'MGET shows half of the transaction instead of the SET': [
+    TRANSACTION,
+    '1 2-6 SET a 500 → "OK"',
+    '2 4-5 MGET a b → ["1",null]',
+  ],
+  'EXISTS counts half of the transaction before the SET is sent': [
+    TRANSACTION,
+    '2 2-3 EXISTS a b → 1',
+    '1 4-5 SET a 500 → "OK"',
+  ],
+  'MGET misses the acknowledged transaction': [...RACE, '2 9-10 MGET a b → ["500",null]'],
+  'EXISTS misses the acknowledged transaction': [...RACE, '2 9-10 EXISTS a b → 1'],
+  'MGET misses the acknowledged SET': [...RACE, '2 4-5 MGET a b → [null,null]'],
+  'EXISTS misses the acknowledged SET': [...RACE, '2 4-5 EXISTS a b → 0'],
+  'MGET misses a transaction that its connection has seen': [
+    ...RACE,
+    '2 4-5 GET b → "1"; MGET a b → ["500",null]',
+  ],
+  'MGET shows a SET within MULTI without the transaction': [
+    TRANSACTION,
+    '1 2-3 MULTI SET a 500 → ["OK"]',
+    '2 4-5 MGET a b → ["500",null]',
+  ],
+  'MGET within MULTI shows the SET without the transaction': [
+    ...RACE,
+    '2 4-5 MULTI MGET a b → [["500",null]]',
+  ],
+  'MGET shows a SET without an earlier write, and has no rival': [
+    '0 2-3 INCR b → 1',
+    '0 4-5 SET a 500 → "OK"',
+    '2 1-6 MGET a b → ["500",null]',
+  ],
+};
+
+for (const [name, lines] of Object.entries({ ...CANARIES, ...CANARIES_BESIDE_RACING_SETS })) {
   test(`canary: ${name}`, () => ok(findViolation(parseHistory(lines), ALL_EXCUSES)));
+}
+
+for (const [name, lines] of Object.entries(READS_OF_RACING_SETS)) {
+  test(`only a racing SET excuses that ${name}`, () => {
+    const history = parseHistory(lines);
+    equal(findViolation(history, ['racing-set']), undefined);
+    ok(findViolation(history, ['plain-pipeline', 'reserved-key']));
+  });
 }
 
 test('canary: a blocked client overtakes a client that has waited longer', () => {

@@ -17,8 +17,12 @@ interface Step {
 
 /** Returns undefined if an order explains the history, and otherwise a report. */
 export function findViolation(history: History, excuses: readonly Excuse[]): string | undefined {
-  const order = findLongestOrder(history, new OrderRules(history, excuses));
-  if (order.length === history.length) return undefined;
+  const rules = new OrderRules(history, excuses);
+  for (const variant of rules.listVariants()) {
+    const { length } = findLongestOrder(variant, new OrderRules(variant, excuses));
+    if (length === variant.length) return undefined;
+  }
+  const order = findLongestOrder(history, rules);
   return [
     'No order explains this history. The longest possible order is:',
     ...order.map(formatOperation),

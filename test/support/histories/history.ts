@@ -20,6 +20,8 @@ export interface Operation extends Request {
   readonly repliedAt: number;
   /** Set if the command is known to have blocked before any later operation was sent. */
   readonly isBlocked: boolean;
+  /** Set if the checker has split this operation from a read of several keys. */
+  readonly partOf?: Operation;
 }
 
 /** The operations of each connection are in the order in which it has sent them. */

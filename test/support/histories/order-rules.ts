@@ -33,8 +33,22 @@ export class OrderRules {
     this.#excuses = new Set(excuses);
   }
 
+  /**
+   * Yields the history, and then each variant in which MGET or EXISTS reads the value of a racing
+   * SET by a separate GET. The other keys of such a read remain one atomic operation.
+   */
+  *listVariants(from = 0): Generator<History> {
+    const operation = this.#history[from];
+    if (operation === undefined) return yield [];
+    const splits = this.#listSplits(operation);
+    for (const rest of this.listVariants(from + 1)) {
+      for (const parts of splits) yield [...parts, ...rest];
+    }
+  }
+
   /** Applies the first two rules. */
   mustPrecede(earlier: Operation, later: Operation): boolean {
+    if (earlier.partOf !== undefined && earlier.partOf === later.partOf) return false;
     const excuses = this.#excuses;
     const between = this.#listPipelined(earlier, later);
     if (between.length === 0 && earlier.repliedAt > later.sentAt) return false;
@@ -60,6 +74,20 @@ export class OrderRules {
     });
   }
 
+  /** Returns the ways to split an operation. The first way leaves it whole. */
+  #listSplits(read: Operation): History[] {
+    const splits: History[] = [[read]];
+    if (!this.#excuses.has('racing-set') || !isReadOfKeys(read)) return splits;
+    for (const set of this.#history.filter(isPlainSet)) {
+      if (!this.#hasRivalUntil(set, read, read)) continue;
+      for (const [remainder, ...gets] of [...splits]) {
+        const parts = splitRead({ ...remainder!, partOf: read }, set);
+        if (parts !== undefined) splits.push([...parts, ...gets]);
+      }
+    }
+    return splits;
+  }
+
   /** Returns the part of a pipeline from `first` to `last`, or nothing if there is no such part. */
   #listPipelined(first: Operation, last: Operation): History {
     if (first === last || first.connection !== last.connection) return [];
@@ -70,14 +98,14 @@ export class OrderRules {
   /** Returns the operation if it is a plain SET, or the plain SET whose value it has got. */
   #findSetOf(operation: Operation): Operation | undefined {
     if (isPlainSet(operation)) return operation;
-    if (!isPlain(operation)) return undefined;
+    if (!isGet(operation)) return undefined;
     return this.#history.find((set) => isPlainSet(set) && set.commands[0]![2] === operation.reply);
   }
 
   /** Whether a command for the leader races with the SET, and still runs when `later` is sent. */
-  #hasRivalUntil(set: Operation, later: Operation): boolean {
+  #hasRivalUntil(set: Operation, later: Operation, ignored?: Operation): boolean {
     return this.#history.some((rival) => {
-      if (!race(set, rival) || rival.repliedAt < later.sentAt) return false;
+      if (rival === ignored || !race(set, rival) || rival.repliedAt < later.sentAt) return false;
       // A plain command may go to the leader together with the rest of its pipeline.
       return this.#history.some((each) => each.sentAt === rival.sentAt && !isPlain(each));
     });
@@ -88,8 +116,34 @@ function isPlainSet({ commands: [words], isTransaction }: Operation): boolean {
   return !isTransaction && words![0] === 'SET' && words!.length === 3;
 }
 
+function isGet({ commands: [words], isTransaction }: Operation): boolean {
+  return !isTransaction && words![0] === 'GET';
+}
+
+/** A GET that is part of another read keeps the place of that read in its pipeline. */
 function isPlain(operation: Operation): boolean {
-  return isPlainSet(operation) || (!operation.isTransaction && operation.commands[0]![0] === 'GET');
+  return isPlainSet(operation) || (isGet(operation) && operation.partOf === undefined);
+}
+
+function isReadOfKeys({ commands: [words], isTransaction }: Operation): boolean {
+  return !isTransaction && (words![0] === 'MGET' || words![0] === 'EXISTS');
+}
+
+/**
+ * Returns the read without the key of the SET, and a GET that returns the value of the SET. Returns
+ * undefined if the reply cannot show that value. The count of EXISTS may stem from any of its keys.
+ */
+function splitRead(read: Operation, set: Operation): History | undefined {
+  const [, key, value] = set.commands[0]!;
+  const [name, ...keys] = read.commands[0]!;
+  const at = keys.indexOf(key!);
+  if (at < 0) return undefined;
+  const get = { ...read, commands: [['GET', key!]], reply: value! };
+  const remainder = { ...read, commands: [[name!, ...keys.toSpliced(at, 1)]] };
+  const { reply } = read;
+  if (typeof reply === 'number') return [{ ...remainder, reply: reply - 1 }, get];
+  if (!Array.isArray(reply) || reply[at] !== value) return undefined;
+  return [{ ...remainder, reply: reply.toSpliced(at, 1) }, get];
 }
 
 function isBlocking({ commands: [words], isTransaction }: Operation): boolean {
