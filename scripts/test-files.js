@@ -26,6 +26,8 @@ const SIMULATED = new RegExp(
 const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
 /** These files keep all cores busy by themselves, and would miss deadlines beside other nodes. */
 const RUNS_ALONE = [
+  'test/clients/job-queues.release.test.ts',
+  'test/clients/million-races.release.test.ts',
   'test/cluster/command-cost.long.test.ts',
   'test/runtimes/installed-package.long.test.ts',
   'test/upgrade/upgrade.long.test.ts',

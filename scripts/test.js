@@ -6,6 +6,8 @@
 //   npm test -- --quick --long   the files of both suites in one schedule, as in CI
 //   npm test -- --install …      also runs .ci/install, beside the tests that need no program
 //   npm run test:release         *.release.test.ts, and the randomized tests with more seeds
+//   npm run test:release -- --part 2/5   only the second of five parts
+//   npm run test:release -- --afresh     also the files that have passed on the same source
 //   npm test -- --shapes         the differential and client tests on all shapes of cluster
 //   npm test -- ring tidy    the files of any suite with one of these words in their path
 //
@@ -18,7 +20,9 @@
 // Several clusters under load would starve each other. So the shapes and a few other jobs run
 // alone, and the rest is sorted by load: the first lane begins with the heaviest jobs, the second
 // with the lightest, and they meet in the middle. In the release suite, all jobs that start nodes
-// run one at a time.
+// run one at a time, and the jobs that run alone also wait for the end of the background.
+//
+// Only the release suite resumes: it skips what has passed on the same source (test-record.js).
 //
 // Everything runs, even after a failure. The last line is `N passed, N failed, N skipped`, counted
 // by node:test; types and lint count as one test each. The times of all files are written to
@@ -38,6 +42,8 @@ import {
   testFiles,
 } from './test-files.js';
 import { runCheck, runJob } from './test-job.js';
+import { openRecord } from './test-record.js';
+import { listRuns, selectPart, takePart } from './test-selection.js';
 import { chooseShapes } from './test-shapes.js';
 
 const TSC = 'node_modules/typescript/bin/tsc';
@@ -48,15 +54,16 @@ const CHECKS = [
   ['lint and format', ['node_modules/@biomejs/biome/bin/biome', 'check', '.']],
 ];
 const SUITE_FLAG = /^--(checks|quick|long|release|shapes)$/;
+const OPTIONS = ['--install', '--afresh'];
 const TIMES_FILE = '.kvorum/test-times.tsv';
 const SLOWEST_SHOWN = 10;
 const FAILURE_LINES_SHOWN = 40;
 
 const startedAt = Date.now();
-const args = process.argv.slice(2);
+const { args, part } = takePart(process.argv.slice(2));
 const named = args.filter((arg) => SUITE_FLAG.test(arg)).map((flag) => flag.slice(2));
 const suites = named.length > 0 ? named : ['quick'];
-const words = args.filter((arg) => !SUITE_FLAG.test(arg) && arg !== '--install');
+const words = args.filter((arg) => !SUITE_FLAG.test(arg) && !OPTIONS.includes(arg));
 const checks = args.length === 0 || named.includes('checks') ? CHECKS : [];
 // See test/support/inputs/test-repeats.ts.
 if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3';
@@ -65,30 +72,46 @@ process.env.AWS_EC2_METADATA_DISABLED = 'true';
 const takesAllShapes = suites.includes('release') || suites.includes('shapes');
 const shapes = chooseShapes(process.env.TEST_SHAPE || (takesAllShapes ? 'all' : undefined));
 await ensureSetUp({ withTools: true });
-const files = testFiles({ words, suites });
+const suiteFiles = testFiles({ words, suites });
+const passRecord = suites.includes('release') ? openRecord(ROOT, process.env) : undefined;
+const runs = selectRuns();
+const files = [...new Set(runs.map(({ file }) => file))];
 const [simulated, realTime, realNodes] = ['simulated', 'real time', 'real nodes'].map((kind) => {
   return files.filter((file) => kindOf(file) === kind);
 });
 const shaped = files.filter((file) => kindOf(file) === 'shaped');
 if (shaped.length > 0) console.log(`── the shapes of this run: TEST_SHAPE=${shapes.join()}`);
+const isOneAtATime = takesAllShapes || files.some((file) => file.endsWith('.release.test.ts'));
 const results = [];
 let isForegroundBusy = realTime.length + realNodes.length + shaped.length > 0;
 const installation = args.includes('--install') ? installPrograms() : undefined;
 
 await Promise.all([runForeground(), runBackground()]);
+if (isOneAtATime) await runAlone();
 finish();
+
+function selectRuns() {
+  const selected = selectPart(listRuns(suiteFiles, shapes), part);
+  if (passRecord === undefined) return selected;
+  if (args.includes('--afresh')) passRecord.forget(selected);
+  const remaining = selected.filter((run) => !passRecord.has(run));
+  const passed = `${selected.length - remaining.length} of ${selected.length} files and shapes`;
+  console.log(`── ${passed} have passed on this source, and run again only with --afresh`);
+  return remaining;
+}
 
 async function runForeground() {
   if (realNodes.length + shaped.length > 0) await buildProgram();
   await installation;
-  for (const job of groupShapedIntoJobs(shaped)) {
-    for (const shape of shapes) record(await runJob(job, { shape }));
+  for (const shape of shapes) {
+    const ofShape = runs.filter((run) => run.shape === shape).map(({ file }) => file);
+    for (const job of groupShapedIntoJobs(ofShape)) record(await runFiles(job, { shape }));
   }
-  for (const file of realNodes.filter(runsAlone)) record(await runJob([file]));
+  if (!isOneAtATime) await runAlone();
   const sharing = sortByLoad(realNodes.filter((file) => !runsAlone(file)));
-  const withNodes = sharing.map((file) => () => runJob([file]));
-  const withoutNodes = groupIntoJobs(realTime).map((job) => () => runJob(job));
-  if (takesAllShapes || files.some((file) => file.endsWith('.release.test.ts'))) {
+  const withNodes = sharing.map((file) => () => runFiles([file]));
+  const withoutNodes = groupIntoJobs(realTime).map((job) => () => runFiles(job));
+  if (isOneAtATime) {
     await runInParallel(withoutNodes);
     await runLane(() => withNodes.shift());
   } else {
@@ -106,9 +129,20 @@ async function runBackground() {
       () =>
         runCheck(name, command, options()),
   );
-  const testTasks = groupIntoJobs(simulated).map((job) => () => runJob(job, options()));
+  const testTasks = groupIntoJobs(simulated).map((job) => () => runFiles(job, options()));
   await runInParallel([...checkTasks, ...testTasks]);
   if (files.length > 1) console.log(`── the background is done after ${elapsed()} s`);
+}
+
+async function runAlone() {
+  for (const file of realNodes.filter(runsAlone)) record(await runFiles([file]));
+}
+
+async function runFiles(job, options = {}) {
+  const result = await runJob(job, options);
+  const jobRuns = job.map((file) => ({ file, shape: options.shape }));
+  passRecord?.add(jobRuns, result);
+  return result;
 }
 
 async function installPrograms() {
@@ -148,7 +182,7 @@ function record(result) {
 }
 
 function finish() {
-  const isEmpty = files.length + checks.length === 0;
+  const isEmpty = suiteFiles.length + checks.length === 0;
   if (isEmpty) console.log(`There is no test file ${words.join(' ')}`.trim());
   if (files.length > 1) reportTimes();
   // Repeat the failures at the end, because logs often keep only the last lines.

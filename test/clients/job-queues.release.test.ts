@@ -12,9 +12,6 @@
 // A second test runs the libraries on six nodes, through a node that has none of their keys. A
 // third test runs them in a keyspace that is spread, and a fourth gives Sidekiq and Celery 200
 // queues, which the variable QUEUES lists for their clients.
-//
-// That is the size of the release suite. The long suite runs the first test only, with BullMQ,
-// 300 jobs and one kill.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { join } from 'node:path';
