@@ -1,6 +1,6 @@
 // Formats the results of big-load.ts and lists the failures in them.
 
-import type { Verdict } from '../support/clients/bulk-load.ts';
+import type { LoadVerdict } from '../support/clients/bulk-load.ts';
 
 const MB = 1e6;
 
@@ -44,7 +44,7 @@ export function formatResults(figures: BigLoadFigures, options: BigLoadOptions):
   ];
 }
 
-function formatVerdicts(verdicts: readonly Verdict[]): string {
+function formatVerdicts(verdicts: readonly LoadVerdict[]): string {
   const kinds = ['right', 'wrong', 'missing', 'unanswered'] as const;
   const counts = kinds.map((kind) => {
     const count = verdicts.reduce((sum, verdict) => sum + verdict[kind], 0);
@@ -82,7 +82,7 @@ export interface BigLoadFigures {
   /** Restart times of the killed node, under load and at the end with all data on its disk. */
   readonly restartMs: readonly [underLoad: number, atTheEnd: number];
   /** One verdict per node. The arrays below also have one entry per node. */
-  readonly verdicts: readonly Verdict[];
+  readonly verdicts: readonly LoadVerdict[];
   readonly peakBytes: readonly number[];
   readonly diskBytes: readonly number[];
   readonly flushes: readonly number[];

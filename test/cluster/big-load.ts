@@ -23,7 +23,7 @@ import { openNodeDisk } from '../../src/base/host/disk/node-disk.ts';
 import { silentLog } from '../../src/base/host/node-log.ts';
 import { checkDirectory } from '../../src/parts/storage/directory-check.ts';
 import { BulkKeys } from '../support/clients/bulk-keys.ts';
-import { BulkLoad, type Verdict, verifyThrough } from '../support/clients/bulk-load.ts';
+import { BulkLoad, type LoadVerdict, verifyThrough } from '../support/clients/bulk-load.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { processMemory } from '../support/process-memory.ts';
@@ -139,7 +139,7 @@ async function restart(cluster: RunningCluster): Promise<number> {
 
 async function verifyAll(ports: readonly number[], keys: BulkKeys, progress: Progress) {
   const fromMs = performance.now();
-  const verdicts: Verdict[] = [];
+  const verdicts: LoadVerdict[] = [];
   for (const [node, port] of ports.entries()) {
     let done = 0;
     const finishProgress = progress(`verify through n${node + 1}`, () => done.toLocaleString('en'));

@@ -44,7 +44,7 @@ export interface KeyExplanation {
    * come back.
    */
   readonly hinted: readonly MemberIndex[];
-  readonly verdicts: readonly Verdict[];
+  readonly verdicts: readonly SiblingVerdict[];
   /** The value that reads return, if that is a collection. */
   readonly envelope: Buffer | undefined;
   /** The open transaction across groups that has locked the key, according to any primary. */
@@ -188,7 +188,7 @@ function report(member: MemberIndex, version: ObjectVersion | undefined): Replic
 export type Fate = 'answered' | 'deleted' | 'expired' | 'replaced' | 'older';
 
 /** A write that at least one replica still has. */
-export interface Verdict {
+export interface SiblingVerdict {
   readonly sibling: SiblingFacts;
   readonly fate: Fate;
 }
@@ -201,7 +201,7 @@ export function verdicts(
   versions: readonly ObjectVersion[],
   rule: ConflictRule,
   nowMs: number,
-): Verdict[] {
+): SiblingVerdict[] {
   const merged = mergedVersion(versions);
   const kept =
     rule === 'latest' ? keepLatest(merged) : { ...merged, siblings: unhiddenSiblings(merged) };

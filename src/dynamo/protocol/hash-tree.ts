@@ -1,7 +1,7 @@
 // A Merkle tree lets two replicas find the keys in which they differ, without listing all keys. A
 // leaf is a hash, or digest, of the keys of one slot (key-digest.ts). An inner node has a digest of
-// everything below it. The replicas begin at the root, and descend only where their digests differ
-// (repair/comparison.ts). This file defines the shape of the tree, numbered level by level:
+// everything below it. The replicas begin at the root, and descend only where their digests differ.
+// repair/comparison.ts sends their messages. The nodes of the tree are numbered level by level:
 //
 //   0 ───► 1 … 32 ───────► 33 … 288 ─────► 289 … 2,336 ──► 2,337 … 18,720
 //   root   of 512 slots    of 64 slots     of 8 slots      of 1 slot
@@ -80,4 +80,64 @@ export function slotOfLeaf(node: TreeNode): Slot {
 export function digestCountOf(node: TreeNode): number {
   if (node === ROOT) return ROOT_FAN_OUT;
   return isLeaf(node) ? 1 : FAN_OUT;
+}
+
+// The tree exchange. The requester sends its digests of some tree nodes, and the responder returns
+// its own digests of the children that differ. The requester then continues with the differences in
+// that response, so each round trip descends two levels.
+//
+// Neither side keeps state between messages, so the data may change meanwhile. A difference that
+// exists throughout the exchange is found; a difference caused by a write in flight may be missed.
+
+export interface HashTree {
+  digestsOf(node: TreeNode): NodeDigests;
+}
+
+/** The differences that the requester derives from a response. */
+export interface TreeDiff {
+  /** Tree nodes whose digests are to be sent in the next round trip; empty at the end. */
+  readonly next: TreeNode[];
+  /** The slots that differ, each with its two digests in hexadecimal: `ours theirs`. */
+  readonly differing: Map<Slot, string>;
+}
+
+/** Number of round trips from the root to the leaves. */
+export const ROUND_TRIPS_MAX = 2;
+
+/** Returns the responder's digests of all children that differ from the requester's digests. */
+export function respondToDigests(tree: HashTree, treeNodes: readonly NodeDigests[]): NodeDigests[] {
+  const response: NodeDigests[] = [];
+  for (const { node, digests } of treeNodes) {
+    const ours = tree.digestsOf(node).digests;
+    for (const index of findDifferingIndexes(ours, digests)) {
+      response.push(tree.digestsOf(nodeAt(node, index)));
+    }
+  }
+  return response;
+}
+
+/** Returns the differences between the response and the requester's own tree. */
+export function treeDiffOf(tree: HashTree, response: readonly NodeDigests[]): TreeDiff {
+  const next: TreeNode[] = [];
+  const differing = new Map<Slot, string>();
+  for (const { node, digests } of response) {
+    const ours = tree.digestsOf(node).digests;
+    for (const index of findDifferingIndexes(ours, digests)) {
+      const each = nodeAt(node, index);
+      if (isLeaf(each)) differing.set(slotOfLeaf(each), formatDigestPair(index, ours, digests));
+      else next.push(each);
+    }
+  }
+  return { next, differing };
+}
+
+/** Returns the tree node whose digest is at `index` in the digests sent for `node`. */
+function nodeAt(node: TreeNode, index: number): TreeNode {
+  return isLeaf(node) ? node : firstChildOf(node) + index;
+}
+
+function formatDigestPair(index: number, ours: Buffer, theirs: Buffer): string {
+  const from = index * DIGEST_BYTES;
+  const end = (index + 1) * DIGEST_BYTES;
+  return `${ours.toString('hex', from, end)} ${theirs.toString('hex', from, end)}`;
 }

@@ -13,7 +13,7 @@ const PAUSE_MS = 100;
 /** Number of consecutive errors after which a read counts as unanswered. */
 const READ_ATTEMPTS = 20;
 
-export interface Verdict {
+export interface LoadVerdict {
   /** Number of keys that had the correct value. */
   right: number;
   wrong: number;
@@ -126,8 +126,8 @@ export async function verifyThrough(
   port: number,
   keys: BulkKeys,
   onProgress: (done: number) => void = () => undefined,
-): Promise<Verdict> {
-  const verdict: Verdict = { right: 0, wrong: 0, missing: 0, unanswered: 0, examples: [] };
+): Promise<LoadVerdict> {
+  const verdict: LoadVerdict = { right: 0, wrong: 0, missing: 0, unanswered: 0, examples: [] };
   let next = 0;
   const reader = async () => {
     const connection = await BatchConnection.open(port);
@@ -148,7 +148,7 @@ async function verifyBatch(
   connection: BatchConnection,
   keys: BulkKeys,
   batch: readonly number[],
-  verdict: Verdict,
+  verdict: LoadVerdict,
 ): Promise<void> {
   let remaining = batch;
   for (let attempt = 1; remaining.length > 0; attempt++) {
@@ -166,7 +166,7 @@ function recordReply(
   n: number,
   reply: RespValue | undefined,
   keys: BulkKeys,
-  verdict: Verdict,
+  verdict: LoadVerdict,
   isLast: boolean,
 ): boolean {
   if (Buffer.isBuffer(reply) && keys.isCorrect(n, reply)) {

@@ -101,13 +101,13 @@ export function sortConditions(conditions: readonly HealthCondition[]): HealthCo
 
 export const VERDICTS = ['healthy', 'degraded', 'unhealthy'] as const;
 
-export type Verdict = (typeof VERDICTS)[number];
+export type HealthVerdict = (typeof VERDICTS)[number];
 
 /** A cluster is `unhealthy` if it refuses all reads or all writes. */
 export function judgeHealth(
   conditions: readonly Pick<HealthCondition, 'kind'>[],
   { reads, writes }: Pick<ServedRequests, 'reads' | 'writes'>,
-): Verdict {
+): HealthVerdict {
   if (reads === 'none' || writes === 'none') return 'unhealthy';
   const isServed = reads === 'all' && writes === 'all';
   return isServed && conditions.every((each) => severityOf(each) === 'note')

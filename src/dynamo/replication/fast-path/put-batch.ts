@@ -274,7 +274,9 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
     const others = holders.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
     this.sendToPrimaries(others, via);
+    // The records that detect a restored disk reach the disk with this batch, at no extra sync.
     context.rollback.shareSync();
+    // If the slots are migrating, their new primaries wait for this batch before they serve them.
     if (holders !== primaries) context.primarySwitch.addWrite(this.#whenAllEnded());
     this.#durable = this.#whenDurable();
     this.awaitLocalCopy(this.#durable);

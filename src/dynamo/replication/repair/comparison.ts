@@ -20,15 +20,13 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import {
-  DIGEST_BYTES,
-  findDifferingIndexes,
-  firstChildOf,
   isLeaf,
   leafOf,
-  type NodeDigests,
   ROOT,
-  slotOfLeaf,
+  ROUND_TRIPS_MAX,
+  respondToDigests,
   type TreeNode,
+  treeDiffOf,
 } from '../../protocol/hash-tree.ts';
 import { isPlainDatabase } from '../../protocol/keyspace.ts';
 import type { CompareRequest, Reply } from '../../protocol/messages/messages.ts';
@@ -428,64 +426,4 @@ function splitIntoRequests(nodes: readonly TreeNode[]): TreeNode[][] {
 
 function nameOf({ member, keyspace }: ComparisonScope, slot: Slot): string {
   return `${member} ${keyspace.number} ${slot}`;
-}
-
-// The tree exchange. The requester sends its digests of some tree nodes, and the responder returns
-// its own digests of the children that differ. The requester then continues with the differences in
-// that response, so each round trip descends two levels.
-//
-// Neither side keeps state between messages, so the data may change meanwhile. A difference that
-// exists throughout the exchange is found; a difference caused by a write in flight may be missed.
-
-export interface HashTree {
-  digestsOf(node: TreeNode): NodeDigests;
-}
-
-/** The differences that the requester derives from a response. */
-export interface TreeDiff {
-  /** Tree nodes whose digests are to be sent in the next round trip; empty at the end. */
-  readonly next: TreeNode[];
-  /** The slots that differ, each with its two digests in hexadecimal: `ours theirs`. */
-  readonly differing: Map<Slot, string>;
-}
-
-/** Number of round trips from the root to the leaves. */
-export const ROUND_TRIPS_MAX = 2;
-
-/** Returns the responder's digests of all children that differ from the requester's digests. */
-export function respondToDigests(tree: HashTree, treeNodes: readonly NodeDigests[]): NodeDigests[] {
-  const response: NodeDigests[] = [];
-  for (const { node, digests } of treeNodes) {
-    const ours = tree.digestsOf(node).digests;
-    for (const index of findDifferingIndexes(ours, digests)) {
-      response.push(tree.digestsOf(nodeAt(node, index)));
-    }
-  }
-  return response;
-}
-
-/** Returns the differences between the response and the requester's own tree. */
-export function treeDiffOf(tree: HashTree, response: readonly NodeDigests[]): TreeDiff {
-  const next: TreeNode[] = [];
-  const differing = new Map<Slot, string>();
-  for (const { node, digests } of response) {
-    const ours = tree.digestsOf(node).digests;
-    for (const index of findDifferingIndexes(ours, digests)) {
-      const each = nodeAt(node, index);
-      if (isLeaf(each)) differing.set(slotOfLeaf(each), formatDigestPair(index, ours, digests));
-      else next.push(each);
-    }
-  }
-  return { next, differing };
-}
-
-/** Returns the tree node whose digest is at `index` in the digests sent for `node`. */
-function nodeAt(node: TreeNode, index: number): TreeNode {
-  return isLeaf(node) ? node : firstChildOf(node) + index;
-}
-
-function formatDigestPair(index: number, ours: Buffer, theirs: Buffer): string {
-  const from = index * DIGEST_BYTES;
-  const end = (index + 1) * DIGEST_BYTES;
-  return `${ours.toString('hex', from, end)} ${theirs.toString('hex', from, end)}`;
 }

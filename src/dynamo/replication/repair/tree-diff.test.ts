@@ -5,10 +5,16 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts
 import { SlotSet } from '../../../base/slot-set.ts';
 import { CHANGES_SLOTS, type DigestTable, type Engine } from '../../../parts/storage/engine.ts';
 import { actorOf } from '../../causality/dot.ts';
-import { leafOf, ROOT, type TreeNode } from '../../protocol/hash-tree.ts';
+import {
+  leafOf,
+  ROOT,
+  ROUND_TRIPS_MAX,
+  respondToDigests,
+  type TreeNode,
+  treeDiffOf,
+} from '../../protocol/hash-tree.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import { ROUND_TRIPS_MAX, respondToDigests, treeDiffOf } from './comparison.ts';
 import { SharedSlots } from './shared-slots.ts';
 
 const KNOWN = [{ actor: actorOf(1, 1), counter: 1 }];

@@ -24,7 +24,7 @@ import { changeSettings, currentSettings, runAsCaller } from './setting-routes.t
 /** Users and libraries take at most 256 KiB each, and JSON may need six characters per byte. */
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
-type Verdict = Omit<DefinitionOutcome, 'name'>;
+type DefinitionVerdict = Omit<DefinitionOutcome, 'name'>;
 
 export const DEFINITION_ROUTES = [
   route('GET /v1/definitions', {
@@ -84,7 +84,7 @@ function isBuiltIn(user: User): boolean {
 }
 
 /** Returns the verdict for a name that the cluster defines differently. */
-function judgeConflict(policy: ExistingPolicy): Verdict {
+function judgeConflict(policy: ExistingPolicy): DefinitionVerdict {
   if (policy === 'replace') return { result: 'written' };
   const why = 'the cluster has a different definition';
   return { result: policy === 'keep' ? 'kept' : 'refused', why };
@@ -120,7 +120,7 @@ async function restoreUsers(
   return finalizeOutcomes(outcomes, changeReply(await access.replaceUsers(written)));
 }
 
-function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): Verdict {
+function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): DefinitionVerdict {
   const current = access.findUser(user.name);
   if (current === undefined || isBuiltIn(current)) return { result: 'written' };
   if (rulesOf(current) === rulesOf(user)) return { result: 'identical' };
@@ -149,7 +149,7 @@ async function restoreSettings(
   const outcomes: DefinitionOutcome[] = [];
   for (const [name, value] of Object.entries(wanted)) {
     const known = currentSettings(call).find((each) => each.name === name);
-    let verdict: Verdict = { result: 'written' };
+    let verdict: DefinitionVerdict = { result: 'written' };
     if (known?.source === 'cluster') {
       verdict = known.value === value ? { result: 'identical' } : judgeConflict(policy);
     }
@@ -174,7 +174,8 @@ async function restoreLibraries(
     const name = libraryName(code);
     const known = currentByName.get(name);
     if (known === code) return { name, result: 'identical' };
-    const verdict: Verdict = known === undefined ? { result: 'written' } : judgeConflict(policy);
+    const verdict: DefinitionVerdict =
+      known === undefined ? { result: 'written' } : judgeConflict(policy);
     if (verdict.result === 'written') written.push(Buffer.from(code, 'latin1'));
     return { name, ...verdict };
   });

@@ -30,7 +30,7 @@ interface PartitionerDependencies {
 }
 
 /** What a topology allows for the atomic requests across slots of one keyspace. */
-interface Verdict {
+interface AtomicityVerdict {
   readonly commitsAcrossGroups: boolean;
   readonly refusal: KvorumError | undefined;
   /** Whether such a request makes the keyspace unpartitioned. */
@@ -40,7 +40,7 @@ interface Verdict {
 export class Partitioner implements Partitioning {
   readonly #dependencies: PartitionerDependencies;
   /** The verdicts of `#epoch`, by keyspace number. */
-  #verdicts: (Verdict | undefined)[] = [];
+  #verdicts: (AtomicityVerdict | undefined)[] = [];
   #epoch = 0;
   /** The keyspaces whose choice is being proposed. */
   readonly #choosing = new Set<KeyspaceNumber>();
@@ -74,7 +74,7 @@ export class Partitioner implements Partitioning {
     return placement.moving !== undefined && this.commitsAcrossGroups(keyspace);
   }
 
-  #verdictOf(number: KeyspaceNumber): Verdict {
+  #verdictOf(number: KeyspaceNumber): AtomicityVerdict {
     const { topology } = this.#dependencies.map;
     if (topology.epoch !== this.#epoch) {
       this.#epoch = topology.epoch;
@@ -117,7 +117,7 @@ export class Partitioner implements Partitioning {
   }
 }
 
-function judge(topology: PlacedTopology, keyspace: Keyspace): Verdict {
+function judge(topology: PlacedTopology, keyspace: Keyspace): AtomicityVerdict {
   const { number, partition = 'auto' } = keyspace;
   const isUndecided = partition === 'auto' && findChoice(topology, number) === undefined;
   return {
