@@ -622,6 +622,7 @@ export class LogStructuredEngine implements Engine {
   #seal(): void {
     this.#memtables.seal();
     this.#log.startSegment();
+    this.#recovered.space.noteLogged(this.#log.stats().logBytesWritten);
     this.#renewView();
     this.#flusher.loop.poke();
   }

@@ -43,6 +43,8 @@ export class SpaceWatch {
   #isExhausted = false;
   #isFailing = false;
   #isStopped = false;
+  #loggedBytes = 0;
+  #uncheckedBytes = 0;
   #timer: Timer | undefined;
   /** Called when free space falls below the reserve. */
   onLow: () => void = () => undefined;
@@ -97,6 +99,17 @@ export class SpaceWatch {
     this.#timer = this.#host.clock.about(checkMs, () => void this.start());
   }
 
+  /**
+   * Checks ahead of time if the writes since the last check may have brought the disk near its
+   * reserve, as they can on a small disk. `loggedBytes` counts all bytes that the log has written.
+   */
+  noteLogged(loggedBytes: number): void {
+    this.#uncheckedBytes += loggedBytes - this.#loggedBytes;
+    this.#loggedBytes = loggedBytes;
+    if (this.#isLow || !this.isNearlyLowAfter(this.#uncheckedBytes)) return;
+    void this.#check();
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -123,6 +136,7 @@ export class SpaceWatch {
     const { disk, log } = this.#host;
     try {
       this.#space = await disk.space();
+      this.#uncheckedBytes = 0;
       this.#refusals = {};
       this.#isFailing = false;
     } catch (error) {
