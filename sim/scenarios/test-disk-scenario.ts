@@ -1,0 +1,160 @@
+// A cluster on small disks, with a client that fills them and remembers what was acknowledged.
+
+import { assert } from '../../src/base/assert.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
+import { LATEST } from '../cluster/cluster.ts';
+import { ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
+import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+export const DISK_BYTES = 4_000_000;
+/** The default share of the disk. */
+export const RESERVE_BYTES = DISK_BYTES / 20;
+
+/** The files have the proportions of a real disk, although these sizes are below the defaults. */
+const STORAGE: EngineOptions = {
+  reserve: { kind: 'bytes', bytes: RESERVE_BYTES },
+  segmentBytesMax: RESERVE_BYTES / 8,
+  memtableBytesMax: RESERVE_BYTES / 8,
+  tableBytesTarget: RESERVE_BYTES / 8,
+  largeValueBytes: 8_000,
+};
+
+/** How a kind of data is written and read. The values cannot be compressed. */
+const KINDS = {
+  'small values': { bytes: 4_000, write: ['SET'], read: ['GET'] },
+  'large values': { bytes: 10_000, write: ['SET'], read: ['GET'] },
+  collections: { bytes: 4_000, write: ['HSET', 'field'], read: ['HGET', 'field'] },
+} as const;
+
+export type DataKind = keyof typeof KINDS;
+export const DATA_KINDS = Object.keys(KINDS) as DataKind[];
+
+export interface DiskScenarioOptions extends RedisClusterOptions {
+  readonly seed?: number;
+  readonly nodes?: number;
+  readonly kind?: DataKind;
+  /** The disks that are not of the usual size. */
+  readonly diskBytes?: Readonly<Record<string, number>>;
+}
+
+const WRITERS = 4;
+const WRITE_PAUSE_MS = 10;
+/** Nodes may refuse writes for a moment, until they have flushed their logs. */
+const FULL_FOR_MS = 3_000;
+const FILLING_MS_MAX = 30_000;
+const NODES_MAX = 9;
+
+export class DiskScenario {
+  readonly world: SimWorld;
+  readonly cluster: RedisCluster;
+  /** The acknowledged values. */
+  readonly values = new Map<string, string>();
+  /** The first words of the errors that writes have got. */
+  readonly errors = new Set<string>();
+  readonly #kind: (typeof KINDS)[DataKind];
+  #keyCount = 0;
+
+  private constructor(cluster: RedisCluster, kind: DataKind) {
+    this.world = cluster.world;
+    this.cluster = cluster;
+    this.#kind = KINDS[kind];
+  }
+
+  static async begin(options: DiskScenarioOptions = {}): Promise<DiskScenario> {
+    const { diskBytes, kind = 'small values', nodes = 3, seed = 1 } = options;
+    const world = new SimWorld(seed);
+    for (let number = 1; number <= NODES_MAX; number++) {
+      world.node(`n${number}`).directory.setCapacity(diskBytes?.[`n${number}`] ?? DISK_BYTES);
+    }
+    const pace = { antiEntropyMs: 10_000, purgePauseMs: 10_000, balancesLeaders: true };
+    const all = { storage: STORAGE, ...pace, ...options };
+    return new DiskScenario(await RedisCluster.started(world, nodes, all), kind);
+  }
+
+  node(name: string): Node {
+    const node = this.cluster.node(name);
+    assert(node !== undefined, `${name} is running`);
+    return node;
+  }
+
+  /** Writes a new key through each of a few nodes. Returns whether all writes have succeeded. */
+  async write(bytes: number = this.#kind.bytes): Promise<boolean> {
+    const writes = Array.from({ length: WRITERS }, () => this.#writeOne(bytes));
+    const results = await this.world.settle(Promise.all(writes));
+    await this.world.runFor(WRITE_PAUSE_MS);
+    return !results.includes(false);
+  }
+
+  async #writeOne(bytes: number): Promise<boolean> {
+    const key = `key:${this.#keyCount++}`;
+    const value = this.world.random.bytes(bytes);
+    const [command, ...words] = this.#kind.write;
+    const reply = await this.send(command, key, ...words, value);
+    if (!(reply instanceof ReplyError)) this.values.set(key, value.toString('latin1'));
+    else this.errors.add(reply.text.startsWith('MISCONF') ? 'MISCONF' : reply.text);
+    return !(reply instanceof ReplyError);
+  }
+
+  /** Sends a command to a random node that is ready. */
+  async send(...words: readonly Word[]): Promise<Value> {
+    const { cluster, world } = this;
+    const ready = cluster.names.filter((name) => cluster.node(name)?.served().reads === 'all');
+    const client = cluster.connect(world.random.pick(ready));
+    const reply = await client.send(...words);
+    client.close();
+    return reply;
+  }
+
+  /** Writes until the named node holds this share of a usual disk in live data. */
+  async fillTo(share: number, name = 'n1'): Promise<void> {
+    while (this.countLiveBytes(name) < share * DISK_BYTES) {
+      for (let round = 0; round < 5; round++) await this.write();
+    }
+    await this.world.runFor(FULL_FOR_MS);
+  }
+
+  /** Writes until so many nodes have refused writes for a while. */
+  async fillUp(count: number): Promise<void> {
+    const isFull = (node: Node) => node.metrics().engine.state === 'disk-full';
+    const endMs = this.world.nowMs + FILLING_MS_MAX;
+    for (let sinceMs = this.world.nowMs; this.world.nowMs < sinceMs + FULL_FOR_MS; ) {
+      await this.write();
+      assert(this.world.nowMs < endMs, `${count} disks become full`);
+      if (this.cluster.running().filter(isFull).length < count) sinceMs = this.world.nowMs;
+      else await this.world.runFor(FULL_FOR_MS / 5);
+    }
+  }
+
+  /** Returns the keys that do not read back as they were acknowledged. */
+  async findWrongKeys(keys: readonly string[] = [...this.values.keys()]): Promise<string[]> {
+    const [command, ...words] = this.#kind.read;
+    const wrong: string[] = [];
+    for (const key of keys) {
+      const reply = await this.world.settle(this.send(command, key, ...words));
+      if (reply !== this.values.get(key)) wrong.push(key);
+    }
+    return wrong;
+  }
+
+  /** Returns the size of the values that a node holds in the current topology, or in another. */
+  countLiveBytes(name: string, listHolders = this.cluster.holders.bind(this.cluster)): number {
+    const held = [...this.values].filter(([key]) => listHolders(`${LATEST}/${key}`).includes(name));
+    return held.reduce((sum, [, value]) => sum + value.length, 0);
+  }
+
+  /** Returns the nodes of which the first running node says that they have paused a move. */
+  listPausedNodes(): string[] {
+    const conditions = this.cluster.running()[0]?.conditions() ?? [];
+    return conditions.flatMap(({ kind, name }) => (kind === 'move-paused' ? name : []));
+  }
+
+  get isMoving(): boolean {
+    return this.cluster.topology.placement.moving !== undefined;
+  }
+
+  async untilMoving(): Promise<void> {
+    await this.world.runUntil(() => this.isMoving);
+  }
+}
