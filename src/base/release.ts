@@ -16,6 +16,9 @@ export const UNNUMBERED_RELEASE = 3;
 /** The first release in which all replicas report an expiry (expiry/expiry-reporters.ts). */
 export const EXPIRY_QUORUM_RELEASE = 6;
 
+/** The first release that reports its disk for a plan (control/members/disk-survey.ts). */
+export const DISK_SURVEY_RELEASE = 6;
+
 /** The first release that names the channels of lost messages (services/pubsub/topics.ts). */
 export const CHANNEL_TOPICS_RELEASE = 6;
 

@@ -149,6 +149,7 @@ const BELOW_PROCESS = [
   'src/dynamo/merge/', // Allowed because a configuration may name merge functions.
   'src/dynamo/ring/slot.ts', // Allowed because append-only files delete keys by slot.
   'src/parts/storage/open-engine.ts', // Allowed because the background job thread loads this file.
+  'src/parts/storage/space-watch.ts', // Allowed because a joining node reports its reserve.
   // Allowed because the configured users are stored in the data directory.
   'src/parts/storage/files/whole-file.ts',
   // Allowed because `kvorum doctor` prints the report of the directory check.

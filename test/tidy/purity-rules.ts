@@ -29,6 +29,8 @@ const PURE: readonly string[] = [
   'src/cluster/node/explanation.ts',
   'src/cluster/node/transport/pending-requests.ts',
   'src/cluster/node/served-requests.ts',
+  'src/cluster/topology/disk-room.ts',
+  'src/cluster/topology/load-trend.ts',
   'src/cluster/topology/keyspace-copies.ts',
   'src/cluster/topology/keyspace-records.ts',
   'src/cluster/topology/partition-decision.ts',

@@ -115,6 +115,8 @@ export interface DiskSpace {
   readonly totalBytes: number;
   /** How many more files may be created; absent if the file system has no such limit. */
   readonly freeInodes?: number;
+  /** The same for all directories that share this space, and for no disk of another machine. */
+  readonly fileSystemId?: string;
 }
 
 export interface DiskLock {

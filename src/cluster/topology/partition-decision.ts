@@ -148,7 +148,7 @@ export function isGatheredForClients(choice: PartitionChoice | undefined): boole
 export function canTakeOver(
   disk: DiskUse,
   { gatheredBytes, spreadBytes }: { readonly gatheredBytes: number; readonly spreadBytes: number },
-  rules: PartitionRules,
+  rules: Pick<PartitionRules, 'bytesMax'>,
 ): boolean {
   const dataBytes = disk.dataBytes + spreadBytes;
   const freeBytes = disk.freeBytes - spreadBytes;
@@ -379,7 +379,7 @@ function fitsOnDisks(keyspace: ObservedKeyspace, rules: PartitionRules): boolean
 function hasRoom(
   { dataBytes, freeBytes }: DiskUse,
   { bytes, fullMax }: { readonly bytes: number; readonly fullMax: number },
-  { bytesMax }: PartitionRules,
+  { bytesMax }: Pick<PartitionRules, 'bytesMax'>,
 ): boolean {
   if (bytes <= NEGLIGIBLE_SHARE.gathers * freeBytes) return true;
   if (bytes <= Math.min(bytesMax / 2, SMALL_SHARE_MAX * freeBytes)) return true;

@@ -2,6 +2,7 @@
 
 import Type from 'typebox';
 import { ConflictRule } from './keys.ts';
+import { RoomFields } from './members.ts';
 import { boolean, integer, type Json, optional, text } from './schema.ts';
 
 const level = (description: string) =>
@@ -95,6 +96,7 @@ export const ChangeResponse = Type.Object({
     copyLoss: Type.Array(text(), {
       description: 'Replicas that are discarded. If there are any, the change needs force=true.',
     }),
+    ...RoomFields,
   }),
 });
 

@@ -65,6 +65,15 @@ export const JoinBody = exactObject({
   replace: optional(text('The member to replace. It leaves, or is declared lost if it is down.')),
 });
 
+/** The disk of a joining node, as query parameters. Without them, its room is not checked. */
+export const JoinDiskQuery = {
+  diskId: optional(text('Identifies the file system of the data directory.')),
+  totalBytes: optional(Type.Integer({ minimum: 0 })),
+  freeBytes: optional(Type.Integer({ minimum: 0 })),
+  reservedBytes: optional(Type.Integer({ minimum: 0, description: 'What moves must leave free.' })),
+  processes: optional(Type.Integer({ minimum: 1, maximum: 64 })),
+};
+
 export const JoinResponse = Type.Object({
   clusterUuid: ClusterUuidResponse,
   epoch: integer(),
@@ -97,6 +106,30 @@ export const PlanBody = Type.Object(
   { additionalProperties: false, minProperties: 1 },
 );
 
+/** What a plan means for the disks. */
+export const RoomFields = {
+  disks: optional(
+    Type.Array(
+      Type.Object({
+        node: text(),
+        changeBytes: integer('The data that the node gains, or loses if negative.'),
+        liveBytes: optional(
+          integer('Its present data. Absent, like the rest, if it is not running.'),
+        ),
+        totalBytes: optional(integer('The size of its file system, which nodes may share.')),
+        usedBytes: optional(integer()),
+        usedBytesAfter: optional(integer()),
+        missingBytes: optional(integer('What the file system lacks for the move and the reserve.')),
+      }),
+    ),
+  ),
+  shortages: optional(
+    Type.Array(text(), {
+      description: 'Disks without room. If there are any, the change needs force=true.',
+    }),
+  ),
+};
+
 export const PlanResponse = Type.Object({
   slots: integer('Number of slots that would migrate.'),
   bytes: optional(integer('Estimate of the bytes to transfer.')),
@@ -109,6 +142,7 @@ export const PlanResponse = Type.Object({
   copyLoss: Type.Array(text(), {
     description: 'Replicas that would be discarded. If there are any, the change needs force=true.',
   }),
+  ...RoomFields,
   partitions: PartitionsResponse,
   keyspacesOnNewNode: optional(
     Type.Array(text(), { description: 'The keyspaces of which an added node would hold keys.' }),

@@ -52,7 +52,12 @@ const NodeReport = Type.Object({
   valueFileBytes: integer(),
   logBytes: integer(),
   disk: optional(
-    Type.Object({ freeBytes: integer(), totalBytes: integer(), freeInodes: optional(integer()) }),
+    Type.Object({
+      freeBytes: integer(),
+      totalBytes: integer(),
+      freeInodes: optional(integer()),
+      fileSystemId: optional(text('The same for nodes that share a file system.')),
+    }),
   ),
   memoryBytes: integer('Resident memory of the process.'),
   clients: integer('Redis connections.'),

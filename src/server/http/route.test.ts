@@ -11,10 +11,10 @@ import { TestStore } from '../../../test/support/server/test-store.ts';
 import { silentLog } from '../../base/host/node-log.ts';
 import type { ProposedChange } from '../../cluster/node/control/members/change-preview.ts';
 import type {
+  ChangePreview,
   JoiningNode,
   TopologyReport,
 } from '../../cluster/node/control/members/member-changes.ts';
-import type { MovePreview } from '../../cluster/node/control/members/move-progress.ts';
 import type { StopAdvice } from '../../cluster/node/control/members/stop-advice.ts';
 import type { Explanation } from '../../cluster/node/explanation.ts';
 import { createKeyspaceFormat } from '../../tools/config/keyspace-options.ts';
@@ -55,9 +55,9 @@ undefined as unknown as
   | Undescribed<StatusPage, StatusResponse>
   | Undescribed<TopologyReport, Json<typeof TopologyResponse>>
   | Undescribed<StopAdvice, Json<typeof StopResponse>>
-  | Undescribed<MovePreview, PlanResponse>
+  | Undescribed<ChangePreview, PlanResponse>
   | Undescribed<ProposedChange, Json<typeof PlanBody>>
-  | Undescribed<Omit<JoiningNode, 'clusterUuid' | 'inNewPod' | 'release'>, JoinBody>
+  | Undescribed<Omit<JoiningNode, 'clusterUuid' | 'inNewPod' | 'release' | 'storage'>, JoinBody>
   | Undescribed<Explanation, ExplanationResponse> satisfies never;
 
 /** Returns the app of a node that is starting, and a function that completes the start. */

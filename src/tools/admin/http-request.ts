@@ -100,7 +100,7 @@ export function memberPath(name: string): string {
 }
 
 /** Builds the query string from the parameters that are set; it is empty if none is set. */
-export function queryOf(parameters: Record<string, string | boolean | undefined>): string {
+export function queryOf(parameters: Record<string, string | number | boolean | undefined>): string {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) {
     if (value !== undefined && value !== false) query.set(name, String(value));

@@ -89,6 +89,8 @@ export interface NodeConfig {
   readonly join: readonly Address[];
   /** Name of the member that this node replaces when it joins. */
   readonly replace: string | undefined;
+  /** Whether the node joins even if its disk has no room for its share of the data. */
+  readonly isJoinForced: boolean;
   /** Whether `topology` is the cluster's initial member list, as opposed to this node alone. */
   readonly isListed: boolean;
   readonly dataDirectory: string;
@@ -263,6 +265,7 @@ function sharedConfig(configuration: Configuration) {
     keyspaces: () => parseKeyspaces(file.keyspaces ?? [], { path: path ?? '', at }),
     join: () => joinAddresses(configuration),
     replace: () => settings.get('replace')?.value,
+    isJoinForced: () => oneOf(settings, 'force-join', ['true', 'false']) === 'true',
     clientBind: () => bindAddress(settings.get('listen')),
     httpBind: () => bindAddress(settings.get('http')),
     peerBind: () => bindAddress(settings.get('peer')),

@@ -23,6 +23,7 @@ import {
   findLeftMember,
   leftMemberError,
 } from '../../cluster/node/control/members/left-members.ts';
+import { describeFileSystem } from '../../cluster/node/control/members/disk-survey.ts';
 import type { TopologyReport } from '../../cluster/node/control/members/member-changes.ts';
 import { readIntactRecord } from '../../cluster/node/identity/cluster-identity.ts';
 import { findMove } from '../../cluster/node/identity/last-address.ts';
@@ -33,6 +34,7 @@ import { type AgreedTopology, isPresent, type Topology } from '../../cluster/top
 import { decodeTopology } from '../../cluster/topology/topology-codec.ts';
 import { DEFAULT_USER } from '../../parts/access/user.ts';
 import { readAddressRecord, readIdentity } from '../../parts/storage/open-engine.ts';
+import { reservedBytes } from '../../parts/storage/space-watch.ts';
 import type { ReadinessResponse } from '../../server/api/status.ts';
 import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
@@ -98,12 +100,12 @@ export async function joinCluster(config: NodeConfig, parts: JoinParts): Promise
 async function requestUntilJoined(
   config: NodeConfig,
   { body, canStart, known, uuid, inNewPod }: Awaited<ReturnType<typeof readJoinRequest>>,
-  { log, onRetry, security }: JoinParts,
+  { disk, log, onRetry, security }: JoinParts,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
   // A member of release 0.3.0 refuses this request, because it lacks the parameter `copysets`.
   const query = { release: String(OWN_RELEASE), clusterUuid: uuid, probe: !canStart, inNewPod };
-  const path = `/v1/members${queryOf(query)}`;
+  const path = `/v1/members${queryOf({ ...query, ...(await describeStorage(config, disk)) })}`;
   const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);
   const endpoints = [
     ...(await listEndpoints(config.join, config)),
@@ -136,6 +138,19 @@ async function requestUntilJoined(
       await sleep(RETRY_MS);
     }
   }
+}
+
+/** Returns the parameters by which the cluster checks that this node has room for its share. */
+async function describeStorage(
+  { isJoinForced, member, processes, storage }: NodeConfig,
+  disk: Disk,
+) {
+  // The engine reports a disk whose size is unknown.
+  const space = isJoinForced ? undefined : await disk.space().catch(() => undefined);
+  if (space === undefined) return undefined;
+  const reserved = reservedBytes(space.totalBytes, storage.reserve);
+  const { id: diskId, ...sizes } = describeFileSystem(member.name, space, reserved);
+  return { diskId, ...sizes, processes };
 }
 
 /** Rejects if this node could not talk to the member that it asks for membership. */

@@ -7,6 +7,7 @@
 // The exception is a setgid directory, which an operator or Kubernetes' fsGroup has given to a
 // group: its files grant that group what the directory grants it.
 
+import { createHash } from 'node:crypto';
 import { readFileSync, type StatsFs, truncateSync } from 'node:fs';
 import {
   mkdir,
@@ -19,6 +20,7 @@ import {
   statfs,
   writeFile,
 } from 'node:fs/promises';
+import { hostname } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { assert } from '../../assert.ts';
 import { KvorumError } from '../../errors.ts';
@@ -32,6 +34,8 @@ import { ReadQueue } from './read-queue.ts';
 const DIRECTORY_SYNC_UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'EISDIR', 'ENOTSUP']);
 /** The I/O counters of the thread that reads this file. */
 const THREAD_IO = '/proc/thread-self/io';
+/** Identifies a running Linux kernel, and so is the same in all containers of a machine. */
+const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 export const PRIVATE_DIRECTORY_MODE = 0o700;
 const PRIVATE_FILE_MODE = 0o600;
@@ -82,6 +86,12 @@ export function spaceOf(stats: Omit<StatsFs, 'bfree' | 'type'>): DiskSpace {
   return files > 0 ? { ...space, freeInodes: ffree } : space;
 }
 
+async function identifyFileSystem(directory: string): Promise<string> {
+  const machine = await readFile(BOOT_ID, 'latin1').catch(() => hostname());
+  const { dev } = await stat(directory, { bigint: true });
+  return createHash('sha256').update(`${machine} ${dev}`).digest('hex').slice(0, 16);
+}
+
 /**
  * Returns how much this thread has read from devices, or the whole process if the system does not
  * report threads. Per thread is better, because compactions read all the time on another thread.
@@ -103,6 +113,7 @@ class NodeDisk implements Disk {
   readonly #inlineReads = new InlineReads(deviceReads);
   /** The shared state of reads. The first open file shows what the file system supports. */
   #reads: DiskReads | undefined;
+  #fileSystemId: string | undefined;
 
   constructor(directory: string, fileMode: number) {
     this.#fileMode = fileMode;
@@ -139,8 +150,11 @@ class NodeDisk implements Disk {
     return withDiskErrors(this.#directory, () => syncDirectoryAt(this.#directory));
   }
 
-  async space(): Promise<DiskSpace> {
-    return spaceOf(await withDiskErrors(this.#directory, () => statfs(this.#directory)));
+  space(): Promise<DiskSpace> {
+    return withDiskErrors(this.#directory, async () => {
+      this.#fileSystemId ??= await identifyFileSystem(this.#directory);
+      return { ...spaceOf(await statfs(this.#directory)), fileSystemId: this.#fileSystemId };
+    });
   }
 
   lock(): Promise<DiskLock> {

@@ -20,9 +20,11 @@ import { KeyspaceSurvey } from './keyspaces/keyspace-survey.ts';
 import { LoadAdvice } from './keyspaces/load-advice.ts';
 import { PartitionPolicy } from './keyspaces/partition-policy.ts';
 import { AddressUpdater } from './members/address-updater.ts';
+import { DiskSurvey } from './members/disk-survey.ts';
 import { MemberChanges } from './members/member-changes.ts';
 import { MoveProgress } from './members/move-progress.ts';
 import { adviseConversion } from './members/placement-advice.ts';
+import { RoomGuard } from './members/room-guard.ts';
 import type { StopReservations } from './members/stop-reservations.ts';
 import { TransferSurvey } from './members/transfer-survey.ts';
 import { HotNodeDetector } from './scaling/hot-node-detector.ts';
@@ -75,6 +77,8 @@ export class ControlPlane {
       answerMs: requestMs,
       sendRequest: (member, request, budgetMs) => requestWithin(budgetMs)(member, request),
     });
+    const survey = new DiskSurvey({ map, engine, servers: dependencies.servers });
+    const room = new RoomGuard({ map, clock, survey, bytesMax: dependencies.sizes.bytesMax });
     const controller = new Controller({
       map,
       clock,
@@ -84,7 +88,7 @@ export class ControlPlane {
       sendRequest: requestWithin(requestMs),
       vote: () => voter.vote(),
       planTranches: () => this.#moves.planTranches(),
-      checkPlan: (current, plan) => this.partitionPolicy.checkPlan(current, plan),
+      checkPlan: (current, plan) => room.revisePlan(current, plan),
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
     });
     this.controller = controller;
@@ -96,6 +100,7 @@ export class ControlPlane {
         clock,
         log,
         controller,
+        room,
         traffic,
         afterMs,
       });
@@ -112,13 +117,14 @@ export class ControlPlane {
       reservations,
       controller,
       progress: this.#moves,
-      checkPlan: (current, plan) => this.partitionPolicy.checkPlan(current, plan),
+      room,
     });
     const advice = new LoadAdvice({ clock, map, servers: dependencies.servers });
     this.#loadAdvice = advice;
     this.partitionPolicy = createPartitionPolicy(options, dependencies, {
       controller,
       advice,
+      room,
     });
     if (scaling !== undefined) {
       const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
@@ -128,6 +134,7 @@ export class ControlPlane {
         log,
         controller,
         exchange,
+        room,
         options: scaling,
         outlook: this.partitionPolicy,
       });
@@ -183,15 +190,14 @@ export class ControlPlane {
 function createPartitionPolicy(
   { scaling }: NodeOptions,
   { context, map, servers, sizes }: ControlPlaneDependencies,
-  { controller, advice }: { controller: Controller; advice: LoadAdvice },
+  parts: { controller: Controller; advice: LoadAdvice; room: RoomGuard },
 ): PartitionPolicy {
   const { clock, engine, log, traffic } = context;
   return new PartitionPolicy({
     map,
     clock,
     log,
-    controller,
-    advice,
+    ...parts,
     survey: new KeyspaceSurvey({ map, clock, engine, servers, sizes, counts: traffic.keyspaces }),
     bytesMax: sizes.bytesMax,
     scaleRules: scaling?.rules,

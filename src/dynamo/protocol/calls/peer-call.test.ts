@@ -8,6 +8,7 @@ import { IS_EMPTY } from '../../../cluster/node/control/decisions/empty-cluster.
 import { IS_DRAINED } from '../../../cluster/node/control/keyspaces/database-swapper.ts';
 import { SURVEY_KEYSPACES } from '../../../cluster/node/control/keyspaces/keyspace-survey.ts';
 import { ADVICE_CALLS } from '../../../cluster/node/control/keyspaces/load-advice.ts';
+import { SURVEY_DISKS } from '../../../cluster/node/control/members/disk-survey.ts';
 import { REPORT_TRANSFER } from '../../../cluster/node/control/members/transfer-survey.ts';
 import { EXCHANGE_SCALING } from '../../../cluster/node/control/scaling/scale-exchange.ts';
 import { REPORT_PENDING_SLOTS } from '../../../cluster/node/intent-upgrade.ts';
@@ -163,6 +164,11 @@ const SAMPLES = {
       '{"periodMs":1,"counts":[],"sizes":{},"slotMapSentAtMs":2,' +
         '"disk":{"node":"n1","dataBytes":3,"freeBytes":4}}',
     ],
+  ),
+  'survey-disks': sample(
+    SURVEY_DISKS,
+    [[{ fromSlot: 0 as Slot, toSlot: 9 as Slot }], '60 [{"fromSlot":0,"toSlot":9}]'],
+    [{ node: 'n1', spanBytes: { 0: [7] } }, '{"node":"n1","spanBytes":{"0":[7]}}'],
   ),
   'advise-order': sample(ADVICE_CALLS.order, [[0, keyspace], '34 00 c8'], [null, '']),
   'advise-leader': sample(ADVICE_CALLS.leader, [[0, keyspace], '35 00 c8'], [null, '']),

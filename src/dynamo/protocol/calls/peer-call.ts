@@ -47,6 +47,7 @@ export const CALL_KINDS = {
   'exchange-sentinel-reports': 90,
   'is-alive': 91,
   'report-transfer': 95,
+  'survey-disks': 96,
   'deliver-messages': 110,
   'confirm-messages': 111,
   'relay-call': 112,

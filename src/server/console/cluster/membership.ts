@@ -9,6 +9,7 @@ import { formatAmount, formatCount, formatList, formatSize } from '../text/forma
 import { action, card, field, meter, notice, whenLoaded } from '../ui/components.ts';
 import { confirm, dialog, openDialog, openForm } from '../ui/dialog.ts';
 import { useLoaded } from '../ui/hooks.ts';
+import { table } from '../ui/table.ts';
 import { type Child, input, p } from '../ui/tags.ts';
 import { describeTransfer, isDown, mayBeRunning } from './advice.ts';
 
@@ -73,31 +74,33 @@ function askForShare({ name, capacity: current }: Member): void {
 
 function ChangeDialog({ name, title, warning, plan, request, query }: Change): Child {
   const preview = useLoaded(() => sendJson<PlanResponse>('POST', '/v1/plan', plan), []);
-  const [lateLoss, setLateLoss] = useState<readonly string[]>();
-  const copyLoss = lateLoss ?? preview.data?.copyLoss ?? [];
+  const [lateRisks, setLateRisks] = useState<readonly string[]>();
+  const { copyLoss = [], shortages = [] } = preview.data ?? {};
+  const risks = lateRisks ?? [...copyLoss, ...shortages];
   const submit = async () => {
     const parameters = new URLSearchParams(query);
-    if (copyLoss.length > 0) parameters.set('force', 'true');
+    if (risks.length > 0) parameters.set('force', 'true');
     try {
       await requestCluster(`/v1/members/${encodeURIComponent(name)}?${parameters}`, request);
       return 'The change has started';
     } catch (error) {
       if (!(error instanceof NodeError && error.code === 'CONFIRMATION_REQUIRED')) throw error;
       // The cluster has changed since the preview, so the user is asked again.
-      setLateLoss([error.message]);
+      setLateRisks([error.message]);
       return undefined;
     }
   };
+  const moveText = risks.length > 0 ? 'Move the slots anyway' : 'Move the slots';
   return dialog({
     title,
     submit,
     isDisabled: preview.data === undefined,
     isDangerous: request.method === 'DELETE',
-    submitText: copyLoss.length > 0 ? 'Give up the replicas' : 'Move the slots',
+    submitText: copyLoss.length > 0 ? 'Give up the replicas' : moveText,
     body: [
-      whenLoaded(preview, (shown) => p(describeMigration(shown))),
+      whenLoaded(preview, (shown) => [p(describeMigration(shown)), diskTable(shown)]),
       warning && notice('warning', warning),
-      copyLoss.length > 0 && notice('warning', `But ${copyLoss.join('; ')}.`),
+      risks.length > 0 && notice('warning', `But ${risks.join('; ')}.`),
     ],
   });
 }
@@ -107,6 +110,23 @@ export function describeMigration({ slots, bytes }: Pick<PlanResponse, 'slots' |
   if (bytes === 0) return `${formatAmount(slots, 'slot')} would move without copying any data.`;
   const size = bytes === undefined ? '' : `, about ${formatSize(bytes)}`;
   return `${formatAmount(slots, 'slot')} would move${size}.`;
+}
+
+/** Returns the table of each node's disk before and after a plan, if the plan moves data. */
+export function diskTable({ disks = [] }: Pick<PlanResponse, 'disks'>): Child {
+  if (disks.every(({ changeBytes }) => changeBytes === 0)) return null;
+  const sizeColumn = (title: string, field: 'totalBytes' | 'usedBytes' | 'usedBytesAfter') => {
+    const cell = ({ [field]: bytes }: (typeof disks)[number]) => {
+      return bytes === undefined ? '–' : formatSize(bytes);
+    };
+    return { title, kind: 'number', cell } as const;
+  };
+  return table(disks, [
+    { title: 'Node', cell: ({ node }) => node },
+    sizeColumn('Disk', 'totalBytes'),
+    sizeColumn('Used before', 'usedBytes'),
+    sizeColumn('Used after', 'usedBytesAfter'),
+  ]);
 }
 
 /** Returns the cards of the migration and of the rebuilds that are in progress. */

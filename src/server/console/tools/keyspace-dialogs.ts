@@ -7,7 +7,7 @@ import type {
   ReportResponse as Keyspace,
 } from '../../api/keyspaces.ts';
 import { sendJson } from '../api/node-api.ts';
-import { describeMigration } from '../cluster/membership.ts';
+import { describeMigration, diskTable } from '../cluster/membership.ts';
 import { capitalize, formatAmount, formatDuration, formatList } from '../text/formatting.ts';
 import { dropdown, field, notice, whenLoaded } from '../ui/components.ts';
 import { dialog } from '../ui/dialog.ts';
@@ -105,6 +105,7 @@ export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Chi
   };
   const renderRows = (rows: typeof MAIN_FIELDS) =>
     rows.map((row) => div({ class: 'row' }, row.map(renderField)));
+  const lacksRoom = (plan?.shortages ?? []).length > 0;
   const submit = async () => {
     if (keyspace === undefined) await sendJson('POST', '/v1/keyspaces', { name, ...options });
     else if (plan === undefined) {
@@ -116,19 +117,20 @@ export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Chi
     } else
       await sendJson(
         'PATCH',
-        `${pathOf(keyspace.name)}?force=${plan.copyLoss.length > 0}`,
+        `${pathOf(keyspace.name)}?force=${plan.copyLoss.length > 0 || lacksRoom}`,
         options,
       );
     onChange();
     return keyspace === undefined ? 'Keyspace created' : 'Keyspace altered';
   };
   const isLossy = plan !== undefined && plan.copyLoss.length > 0;
-  const nextStep = plan === undefined ? 'Show plan' : isLossy ? 'Give up the replicas' : 'Apply';
+  const applyText = lacksRoom ? 'Apply anyway' : 'Apply';
+  const nextStep = plan === undefined ? 'Show plan' : isLossy ? 'Give up the replicas' : applyText;
   return dialog({
     title: keyspace === undefined ? 'New keyspace' : `Alter the keyspace ${keyspace.name}`,
     submitText: keyspace === undefined ? 'Create' : nextStep,
     submit,
-    isDangerous: isLossy,
+    isDangerous: isLossy || lacksRoom,
     isDisabled: keyspace !== undefined && changed.length === 0,
     body: [
       keyspace === undefined &&
@@ -147,7 +149,7 @@ export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Chi
 }
 
 function renderPlan(plan: Plan): Child {
-  const { changes, durationMs, waitsFor, warnings, copyLoss } = plan;
+  const { changes, durationMs, waitsFor, warnings, copyLoss, shortages = [] } = plan;
   const duration =
     durationMs === undefined || plan.slots === 0
       ? ''
@@ -160,7 +162,8 @@ function renderPlan(plan: Plan): Child {
       { title: 'To', cell: ({ to }) => to },
     ]),
     p(describeMigration(plan) + duration),
-    [waiting, warnings, copyLoss]
+    diskTable(plan),
+    [waiting, warnings, copyLoss, shortages]
       .flat()
       .map((text) => notice('warning', `${capitalize(text.replace(/\.$/, ''))}.`)),
   ];

@@ -32,7 +32,10 @@ const NewNumber = Type.Integer({
   description: 'The database number; by default the first free number from 16.',
 });
 const dryRun = optional(boolean('Only returns what would happen.'));
-const ChangeQuery = exactObject({ dryRun, force: optional(boolean('Accepts fewer copies.')) });
+const ChangeQuery = exactObject({
+  dryRun,
+  force: optional(boolean('Accepts fewer copies, or disks without room.')),
+});
 
 export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
   // The options are checked by their schemas, but their types are known only to `format`.

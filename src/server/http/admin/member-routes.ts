@@ -6,11 +6,13 @@ import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../../base/i
 import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
 import type {
   ChangeOutcome,
+  Confirmation,
   JoiningNode,
 } from '../../../cluster/node/control/members/member-changes.ts';
 import {
   ChangeBody,
   JoinBody,
+  JoinDiskQuery,
   JoinResponse,
   PartitionBody,
   PlanBody,
@@ -18,19 +20,22 @@ import {
   StopResponse,
   TopologyResponse,
 } from '../../api/members.ts';
-import { boolean, exactObject, integer, optional, text } from '../../api/schema.ts';
+import { boolean, exactObject, integer, type Json, optional, text } from '../../api/schema.ts';
 import { ScaleResponse } from '../../api/status.ts';
 import type { RunningNode } from '../node-view.ts';
 import { notReady, Problem, requireDecided } from '../problem.ts';
 import { NO_KEYSPACE, route } from '../route.ts';
 
 const NameParams = Type.Object({ name: text() });
-const force = optional(boolean('Confirms a change that discards replicas of keys.'));
+const force = optional(
+  boolean('Confirms a change that discards replicas, or that lacks disk space.'),
+);
+const ForceQuery = Type.Object({ force });
 
 const NO_MEMBER = { 404: 'The cluster has no such node.' };
 const FAILURES = {
   403: 'The user does not have permission, or the request came from a web page.',
-  409: 'The change discards replicas and was not confirmed. Nothing was changed.',
+  409: 'The change discards replicas or lacks room, and was not confirmed. Nothing was changed.',
   504:
     'Too few voters agreed in time; the change may still take effect. The request is safe ' +
     'to retry.',
@@ -80,6 +85,7 @@ export const MEMBER_ROUTES = [
       release: optional(integer('The release of the node: 4 stands for 0.4.0.')),
       inNewPod: optional(boolean('Add the node even if it has left with this data directory.')),
       probe: optional(boolean('Add the node only if it responds at its peer address.')),
+      ...JoinDiskQuery,
     }),
     body: JoinBody,
     returns: ['The node is a member. The request is idempotent.', JoinResponse],
@@ -96,6 +102,7 @@ export const MEMBER_ROUTES = [
         clusterUuid: uuid,
         release,
         inNewPod: query.inNewPod,
+        storage: parseStorage(query),
       };
       await view.checkJoiningNode?.(request, query.probe === true);
       const outcome = await node.members.join(request);
@@ -118,7 +125,7 @@ export const MEMBER_ROUTES = [
     ...MIGRATES,
     run({ node, params, query }) {
       requireMembers(node, [params.name]);
-      const options = { isLost: query.lost === true, isConfirmed: query.force === true };
+      const options = { isLost: query.lost === true, ...confirm(query) };
       return reportChange(node, node.members.leave(params.name, options));
     },
   }),
@@ -126,12 +133,13 @@ export const MEMBER_ROUTES = [
     id: 'changeMember',
     summary: 'Change the capacity of a node (its share of the keys)',
     params: NameParams,
+    query: ForceQuery,
     body: ChangeBody,
     returns: ['Slots migrate until the node has its new share.', TopologyResponse],
     ...MIGRATES,
-    run({ node, params, body }) {
-      requireMembers(node, [params.name]);
-      return reportChange(node, node.members.setCapacity(params.name, body.capacity));
+    run({ node, params: { name }, query, body }) {
+      requireMembers(node, [name]);
+      return reportChange(node, node.members.setCapacity(name, body.capacity, confirm(query)));
     },
   }),
   route('PUT /v1/keyspaces/:keyspace/partition', {
@@ -139,21 +147,26 @@ export const MEMBER_ROUTES = [
     summary: 'Gather a keyspace on the same N nodes, or spread it over all nodes',
     description: 'The cluster does not revise this choice.',
     params: Type.Object({ keyspace: text('Name or number.') }),
+    query: ForceQuery,
     body: PartitionBody,
     status: 202,
     returns: ['The mode is chosen, and slots migrate if they have to.', TopologyResponse],
     problems: { ...FAILURES, ...NO_KEYSPACE },
-    run: ({ node, params, body }) =>
-      reportChange(node, node.members.setPartition(params.keyspace, body.partition)),
+    run: ({ node, params, query, body }) =>
+      reportChange(
+        node,
+        node.members.setPartition(params.keyspace, body.partition, confirm(query)),
+      ),
   }),
   route('POST /v1/copysets', {
     id: 'placeInCopysets',
     summary: 'Migrate the slots so that they form few replica groups',
     description:
       'Requests cost less afterwards, but data may have to move. All nodes must be upgraded.',
+    query: ForceQuery,
     returns: ['Slots migrate, unless that would not reduce the groups.', TopologyResponse],
     ...MIGRATES,
-    run: ({ node }) => reportChange(node, node.members.placeInCopysets()),
+    run: ({ node, query }) => reportChange(node, node.members.placeInCopysets(confirm(query))),
   }),
   route('POST /v1/plan', {
     id: 'previewPlan',
@@ -192,7 +205,7 @@ export const MEMBER_ROUTES = [
       if (view.stage() === 'suspended') throw notReady('suspended');
       const names = query.lost?.split(',').map((name) => name.trim()) ?? [];
       requireMembers(node, names);
-      await node.members.recover(names, { isConfirmed: query.force === true });
+      await node.members.recover(names, confirm(query));
       return node.members.report();
     },
   }),
@@ -208,6 +221,19 @@ function parseJoinRequest(body: JoinBody): JoiningNode {
     httpAddress: asAddress(body.httpAddress),
     peerAddress: asAddress(body.peerAddress),
   };
+}
+
+function parseStorage(query: Json<Type.TObject<typeof JoinDiskQuery>>): JoiningNode['storage'] {
+  const { diskId: id, totalBytes, freeBytes, reservedBytes = 0, processes = 1 } = query;
+  if (id === undefined || totalBytes === undefined || freeBytes === undefined) return undefined;
+  return {
+    disk: { id, totalBytes, freeBytes, reservedBytes, liveBytes: 0, deadBytes: 0 },
+    processes,
+  };
+}
+
+function confirm(query: Json<typeof ForceQuery>): Confirmation {
+  return { isConfirmed: query.force === true };
 }
 
 /** Returns the topology once the change is decided. */

@@ -23,6 +23,7 @@ import {
 } from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson, printNote } from '../terminal/output.ts';
+import { formatDisks } from './disk-table.ts';
 import { formatDurationMs, listTransferFigures } from './migration-format.ts';
 import { addWaitOptions, CHANGE_TIMEOUT, pollWithProgress } from './migration-wait.ts';
 
@@ -103,7 +104,7 @@ function addDefinitionFlags(command: Command): Command {
     const option = new Option(`--${name} <${value}>`, help);
     command.addOption(choices === undefined ? option : option.choices(choices));
   }
-  return addWaitOptions(command.option('--force', 'accept fewer copies'));
+  return addWaitOptions(command.option('--force', 'accept fewer copies, or disks without room'));
 }
 
 /** Returns the options that the flags give. Throws BAD_OPTION. */
@@ -137,7 +138,7 @@ async function create(name: string, flags: ChangeFlags, command: Command): Promi
     const use = dryRun ? '' : ` In Redis: SELECT ${number}, or SELECT ${name}.`;
     const verb = change.existed ? 'Already created' : dryRun ? 'Would create' : 'Created';
     printData(`${verb} keyspace ${name}, number ${number}.${use}\n`);
-    printPlan(change);
+    printPlan(change, flags);
   }
   await finish(change, flags);
 }
@@ -161,7 +162,7 @@ async function alter(name: string, flags: ChangeFlags, command: Command): Promis
       return `\n  ${option === 'n' ? 'copies' : option}: ${from} -> ${to}`;
     });
     printData(`Keyspace ${name}:${list.join('') || ' nothing changes'}\n`);
-    printPlan(planned);
+    printPlan(planned, flags);
   }
   const change = flags.dryRun ? planned : await send({ force: flags.force });
   const later = change.plan.warnings.filter((text) => !planned.plan.warnings.includes(text));
@@ -169,7 +170,7 @@ async function alter(name: string, flags: ChangeFlags, command: Command): Promis
   await finish(change, flags);
 }
 
-function printPlan({ plan }: ChangeResponse): void {
+function printPlan({ plan }: ChangeResponse, { dryRun, force }: ChangeFlags): void {
   const { bytes, copyLoss, durationMs, slots, waitsFor, warnings } = plan;
   const costs = [
     `${slots} slots migrate`,
@@ -178,6 +179,7 @@ function printPlan({ plan }: ChangeResponse): void {
     ...(waitsFor.length === 0 ? [] : [`waiting for ${waitsFor.join(', ')} (down)`]),
   ];
   if (slots > 0) printData(`Plan: ${costs.join(', ')}\n`);
+  for (const line of formatDisks(plan, force === true && !dryRun)) printData(`${line}\n`);
   for (const text of [...warnings, ...copyLoss]) printNote(`note: ${text}`);
 }
 

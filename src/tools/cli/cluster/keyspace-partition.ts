@@ -6,7 +6,13 @@ import { badOption } from '../../../base/errors.ts';
 import type { TopologyReport } from '../../../cluster/node/control/members/member-changes.ts';
 import type { PartitionReport } from '../../../cluster/node/control/members/partition-report.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { fetchJson, type HttpFlags, keyspacePath, sendJson } from '../../admin/http-request.ts';
+import {
+  fetchJson,
+  type HttpFlags,
+  keyspacePath,
+  queryOf,
+  sendJson,
+} from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson, printNote } from '../terminal/output.ts';
 import {
@@ -43,23 +49,32 @@ itself.`,
   },
 } as const;
 
+interface PartitionFlags extends WaitFlags {
+  readonly force?: boolean;
+}
+
 export function definePartitionCommands(parent: Command): void {
   for (const [verb, { description, help, partition }] of Object.entries(MODES)) {
     addWaitOptions(addHttpOptions(parent.command(verb).description(description), CHANGE_TIMEOUT))
       .argument('<name>', 'keyspace name or number')
+      .option('--force', 'proceed even if disks lack room')
       .addHelpText('after', `${help} kvorum plan --cancel reverts a running migration.`)
-      .action((name: string, flags: WaitFlags) => changePartition(flags, name, partition));
+      .action((name: string, flags: PartitionFlags) => changePartition(flags, name, partition));
   }
 }
 
 /** Chooses the mode of a keyspace. Rejects like sendJson(). */
-export async function setPartition(flags: HttpFlags, name: string, partition: 'none' | 'slots') {
-  const path = `${keyspacePath(name)}/partition`;
+export async function setPartition(
+  flags: HttpFlags & Pick<PartitionFlags, 'force'>,
+  name: string,
+  partition: 'none' | 'slots',
+) {
+  const path = `${keyspacePath(name)}/partition${queryOf({ force: flags.force })}`;
   return await sendJson<TopologyReport>(flags, 'PUT', path, { partition });
 }
 
 async function changePartition(
-  flags: WaitFlags,
+  flags: PartitionFlags,
   nameOrNumber: string,
   partition: 'none' | 'slots',
 ): Promise<void> {

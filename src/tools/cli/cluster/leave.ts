@@ -28,7 +28,8 @@ Examples:
 Without --wait the migration continues in the background; kvorum status shows its progress.
 A node with several processes leaves with all of them.
 With --lost the node must be down: data that only it held is lost, and its name is retired.
-If keys would keep fewer copies than configured, the request is rejected unless --force is set.
+If keys would keep fewer copies than configured, or the other disks have no room for the data,
+the request is rejected unless --force is set. kvorum plan --remove shows the disks.
 KVORUM_URL is the default for --url.`;
 
 interface LeaveFlags extends WaitFlags {
@@ -40,7 +41,7 @@ export function defineLeave(command: Command): void {
   addWaitOptions(addHttpOptions(command, CHANGE_TIMEOUT))
     .argument('<node>', 'node name, as shown by kvorum status')
     .option('--lost', 'the node is permanently dead: stop waiting for it')
-    .option('--force', 'proceed even if keys end up with fewer replicas than configured, or none')
+    .option('--force', 'proceed even if keys lose some or all replicas, or disks lack room')
     .addHelpText('after', HELP)
     .action(async (name: string, flags: LeaveFlags) => {
       const query = queryOf({ lost: flags.lost, force: flags.force });

@@ -6,10 +6,10 @@ import { badOption } from '../../../base/errors.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
 import type { ProposedChange } from '../../../cluster/node/control/members/change-preview.ts';
 import type {
+  ChangePreview,
   MemberReport,
   TopologyReport,
 } from '../../../cluster/node/control/members/member-changes.ts';
-import type { MovePreview } from '../../../cluster/node/control/members/move-progress.ts';
 import {
   fetchJson,
   type HttpFlags,
@@ -20,6 +20,7 @@ import {
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
+import { formatDisks } from './disk-table.ts';
 import { setPartition } from './keyspace-partition.ts';
 import { formatDurationMs } from './migration-format.ts';
 import { CHANGE_TIMEOUT } from './migration-wait.ts';
@@ -29,6 +30,9 @@ const HELP = `
 Examples:
   $ kvorum plan --remove n4
   12288 slots would move, about 410 MB in 9 s
+  Node    Data   Change    Disk    Used before     Used after
+  n1    410 MB  +137 MB  2.0 GB  450 MB (22 %)  587 MB (29 %)
+  …
   $ kvorum plan --remove n4 --yes
   12288 slots move, about 410 MB in 9 s: kvorum status shows the progress
   $ kvorum plan --capacity n1=2      n1 gets twice the share of the others
@@ -78,21 +82,19 @@ export function definePlan(command: Command): void {
     .option('--dc <name>', 'data center of the --add node')
     .option('--host <name>', 'physical server of the --add node')
     .option('--yes', 'apply the change, unless it is --add')
-    .option(
-      '--force',
-      'with --yes: proceed even if keys end up with fewer replicas than configured',
-    )
+    .option('--force', 'with --yes: proceed even if keys lose replicas, or disks lack room')
     .option('--cancel', 'revert the slot migration in progress')
     .addHelpText('after', HELP)
     .action(async (flags: PlanFlags) => {
       if (flags.cancel) return await cancel(flags);
       const old = await memberToReplace(flags);
       const change = parseChange(flags, old);
-      const preview = await sendJson<MovePreview>(flags, 'POST', '/v1/plan', change);
+      const preview = await sendJson<ChangePreview>(flags, 'POST', '/v1/plan', change);
       const isApplied = flags.yes === true && change.add === undefined;
       if (isApplied) await applyChange(flags, change);
       if (flags.json) return printJson(preview);
       printData(`${adaptCommands(formatPreview(preview, isApplied))}\n`);
+      for (const line of formatDisks(preview, isApplied)) printData(`${line}\n`);
       if (change.copysets && preview.slots === 0) printData(`${NOTHING_TO_CONVERT}\n`);
       if (change.add === undefined) return;
       printData(`It joins with: ${adaptCommands(await buildStartCommand(flags, old))}\n`);
@@ -160,17 +162,17 @@ async function applyChange(
   flags: PlanFlags,
   { remove, capacity = {}, gather, spread, copysets }: ProposedChange,
 ): Promise<void> {
-  if (copysets) await sendJson(flags, 'POST', '/v1/copysets');
+  const query = queryOf({ force: flags.force });
+  if (copysets) await sendJson(flags, 'POST', `/v1/copysets${query}`);
   if (gather !== undefined) await setPartition(flags, gather, 'none');
   if (spread !== undefined) await setPartition(flags, spread, 'slots');
-  if (remove !== undefined)
-    await sendJson(flags, 'DELETE', `${memberPath(remove)}${queryOf({ force: flags.force })}`);
+  if (remove !== undefined) await sendJson(flags, 'DELETE', `${memberPath(remove)}${query}`);
   for (const [name, share] of Object.entries(capacity)) {
-    await sendJson(flags, 'PATCH', memberPath(name), { capacity: share });
+    await sendJson(flags, 'PATCH', `${memberPath(name)}${query}`, { capacity: share });
   }
 }
 
-function formatPreview(preview: MovePreview, isApplied: boolean): string {
+function formatPreview(preview: ChangePreview, isApplied: boolean): string {
   const { slots, bytes, durationMs, slotsWaiting, waitsFor, warnings } = preview;
   const needsForce = !isApplied && preview.copyLoss.length > 0;
   const problems = [

@@ -19,7 +19,8 @@ Use it when kvorum leave --lost reports too few voters, so that no node can join
 Keys with enough replicas left stay available; the rest return after recovery. Writes that only
 the lost nodes had are gone. These nodes must never come back: they would be a cluster of their own.
 Without --lost, it recovers voters that restarted with empty disks and so lost their vote.
-If keys would keep fewer copies than configured, the request is rejected unless --force is set.
+If keys would keep fewer copies than configured, or the other disks have no room for the data,
+the request is rejected unless --force is set.
 KVORUM_URL is the default for --url.`;
 
 interface RecoverFlags extends HttpFlags {
@@ -32,7 +33,7 @@ const TIMEOUT = '15s';
 export function defineRecover(command: Command): void {
   addHttpOptions(command, TIMEOUT)
     .option('--lost <names>', 'the nodes that are permanently dead: n1,n2')
-    .option('--force', 'proceed even if keys end up with fewer replicas than configured, or none')
+    .option('--force', 'proceed even if keys lose some or all replicas, or disks lack room')
     .addHelpText('after', HELP)
     .action(async (flags: RecoverFlags) => {
       const query = queryOf({ lost: flags.lost, force: flags.force });

@@ -27,6 +27,7 @@ import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import type { AgreedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ChangeOutcome, Confirmation, MemberChanges } from '../members/member-changes.ts';
+import type { RoomForecast } from '../members/room-guard.ts';
 import { findErasing } from './keyspace-eraser.ts';
 import { describeRisks, describeUnsafeChange, refuseTooFewHosts } from './keyspace-guard.ts';
 
@@ -55,7 +56,7 @@ export interface DroppedKeyspace {
   readonly waitsFor: readonly string[];
 }
 
-export interface KeyspacePlan {
+export interface KeyspacePlan extends RoomForecast {
   /** Number of slots that migrate. */
   readonly slots: number;
   readonly bytes?: number | undefined;
@@ -235,7 +236,7 @@ export class KeyspaceChanges {
     let keyspace = define();
     const before = this.#find(keyspace.number);
     const keys = await this.#countIfNeeded(before, keyspace);
-    const plan = this.#plan(before, keyspace, keys);
+    const plan = await this.#plan(before, keyspace, keys);
     if (options.isDryRun) return { before, keyspace, plan, outcome: undefined };
     if (plan.copyLoss.length > 0 && !options.isConfirmed) {
       const fix = 'Nothing was changed. Accept this with --force (?force=true over HTTP).';
@@ -247,7 +248,7 @@ export class KeyspaceChanges {
       // The checks and the confirmation were for `before`.
       if (!isSame(this.#find(keyspace.number), before)) throw changedMeanwhile(keyspace.name);
       return withKeyspace(latest, keyspace);
-    });
+    }, options);
     const raced = outcome.kind === 'decided' ? await this.#describeRace(before, keyspace) : [];
     return { before, keyspace, plan: { ...plan, warnings: [...plan.warnings, ...raced] }, outcome };
   }
@@ -288,8 +289,8 @@ export class KeyspaceChanges {
     throw new KvorumError('BAD_OPTION', why, `Nothing was changed. ${unsafe.fix}`);
   }
 
-  /** Throws PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE. */
-  #plan(before: Keyspace | undefined, after: Keyspace, keys: number): KeyspacePlan {
+  /** Rejects with PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE. */
+  async #plan(before: Keyspace | undefined, after: Keyspace, keys: number): Promise<KeyspacePlan> {
     const { hasCopies, members } = this.#dependencies;
     const { topology } = this.#map;
     const next = withKeyspace(topology, after);
@@ -301,8 +302,11 @@ export class KeyspaceChanges {
       copiesBefore: before === undefined ? 0 : topology.keyspace(before.number).n,
     });
     const isMoving = (next.placement.moving ?? next.placement).quorums?.[after.number];
-    const { slots, bytes, durationMs, waitsFor, warnings } = members.previewTopology(placed);
-    const moves = isMoving ? { slots, bytes, durationMs, waitsFor } : { slots: 0, waitsFor: [] };
+    const preview = await members.previewTopology(placed);
+    const { slots, bytes, durationMs, waitsFor, disks, shortages, warnings } = preview;
+    const moves = isMoving
+      ? { slots, bytes, durationMs, waitsFor, disks, shortages }
+      : { slots: 0, waitsFor: [], disks: [], shortages: [] };
     return { ...moves, warnings: [...risks.warnings, ...warnings], copyLoss: risks.copyLoss };
   }
 

@@ -140,14 +140,10 @@ export class SurveyResult {
     return this.#rateOf(keyspace, (count) => count.ordered);
   }
 
-  hasMeasured(keyspace: KeyspaceNumber): boolean {
-    return this.#reports.every(({ sizes }) => sizes[keyspace] !== undefined);
-  }
-
   /** Returns undefined unless all nodes have measured the keyspace. */
   sizeOf(keyspace: KeyspaceNumber): number | undefined {
     const known = this.#reports.flatMap(({ sizes }) => sizes[keyspace] ?? []);
-    return this.hasMeasured(keyspace) ? estimateSize(known) : undefined;
+    return known.length === this.#reports.length ? estimateSize(known) : undefined;
   }
 
   /** Returns an upper bound for one copy of any keyspace with this many copies on these nodes. */

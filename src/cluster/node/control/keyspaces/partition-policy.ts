@@ -25,11 +25,11 @@ import {
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { GROWTH_MAX, type ScaleRules } from '../../../topology/scaling.ts';
 import { findBetterMode } from '../../../topology/spreading-cost.ts';
-import type { AgreedTopology, PartitionChoice } from '../../../topology/topology.ts';
+import type { PartitionChoice } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { Controller } from '../decisions/controller.ts';
+import type { RoomGuard } from '../members/room-guard.ts';
 import { readLoad } from '../scaling/scaler.ts';
-import { withRoomOnDisks } from './disk-guard.ts';
 import type { KeyspaceSurvey, SurveyResult } from './keyspace-survey.ts';
 import type { LoadAdvice } from './load-advice.ts';
 
@@ -37,7 +37,8 @@ const TICK_MS = 2_000;
 /** The time between two surveys of an idle cluster. */
 const IDLE_MS = 20_000;
 const OVERLOAD_MS = 60_000;
-const PLAN_CHECK_MS_MAX = 30_000;
+/** A change that has not fitted on the disks is tried again after this time. */
+const ROOM_RETRY_MS = 60_000;
 /** From this round-trip time on, a link within a data center counts as slow. */
 const SLOW_LINK_MS = 10;
 
@@ -47,6 +48,7 @@ interface PolicyDependencies {
   readonly log: Log;
   readonly controller: Controller;
   readonly survey: KeyspaceSurvey;
+  readonly room: RoomGuard;
   /** Gets the result of each survey. */
   readonly advice: LoadAdvice;
   /** See PartitionRules. */
@@ -62,8 +64,8 @@ export class PartitionPolicy {
   #observed = new Map<KeyspaceNumber, ObservedKeyspace>();
   /** The monotonic time of the next survey, unless gossip reports requests before. */
   #idleUntilMs = 0;
-  /** Until when the plan of an epoch may wait for the sizes of keyspaces and disks. */
-  #planCheck: { readonly epoch: number; readonly endMs: number } | undefined;
+  /** By keyspace, the monotonic time until which it keeps its mode for lack of room. */
+  readonly #keptUntilMs = new Map<number, number>();
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -110,17 +112,6 @@ export class PartitionPolicy {
     return observed === undefined ? 1 : estimateShare(observed);
   }
 
-  /** See withRoomOnDisks(). */
-  checkPlan(current: PlacedTopology, plan: AgreedTopology): Promise<AgreedTopology | undefined> {
-    const { clock, map, survey } = this.#dependencies;
-    const nowMs = clock.monotonicMs();
-    if (this.#planCheck?.epoch !== current.epoch) {
-      this.#planCheck = { epoch: current.epoch, endMs: nowMs + PLAN_CHECK_MS_MAX };
-    }
-    const mayWait = nowMs < this.#planCheck.endMs;
-    return withRoomOnDisks(current, plan, { map, survey, mayWait, rules: this.#rules });
-  }
-
   async #run(): Promise<void> {
     const { controller, log } = this.#dependencies;
     try {
@@ -158,7 +149,8 @@ export class PartitionPolicy {
       if (!isAutomatic(topology, keyspace)) continue;
       const decision = decidePartition(previous.get(number)?.memory, observed, this.#rules);
       this.#decisions.set(number, decision);
-      if (decision.change === undefined) continue;
+      const isKept = clock.monotonicMs() < (this.#keptUntilMs.get(number) ?? 0);
+      if (decision.change === undefined || isKept) continue;
       choice ??= { keyspace: number, by: 'request', atMs: observed.nowMs, ...decision.change };
     }
     const hasSizes = this.#listMeasured().every((number) => result.sizeOf(number) !== undefined);
@@ -221,13 +213,18 @@ export class PartitionPolicy {
   }
 
   async #propose(topology: PlacedTopology, choice: PartitionChoice): Promise<void> {
-    const { controller, log, map } = this.#dependencies;
+    const { clock, controller, log, map, room } = this.#dependencies;
+    const keyspace = topology.keyspace(choice.keyspace).name;
+    const next = withPlannedChoice(topology, choice);
+    const shortages = await room.findShortages(next);
+    if (shortages.length > 0) {
+      this.#keptUntilMs.set(choice.keyspace, clock.monotonicMs() + ROOM_RETRY_MS);
+      return log.warn('topology not changed', { keyspace, why: shortages.join('; ') });
+    }
     // After any other change, such as the choice of an operator, the next tick decides again.
-    await controller.change((latest) => {
-      return latest === topology ? withPlannedChoice(topology, choice) : latest;
-    });
+    await controller.change((latest) => (latest === topology ? next : latest));
     if (findChoice(map.topology, choice.keyspace)?.atMs !== choice.atMs) return;
     const event = choice.partition === 'none' ? 'keyspace unpartitioned' : 'keyspace partitioned';
-    log.info(event, { keyspace: topology.keyspace(choice.keyspace).name, why: `${choice.reason}` });
+    log.info(event, { keyspace, why: `${choice.reason}` });
   }
 }

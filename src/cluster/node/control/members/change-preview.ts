@@ -1,6 +1,7 @@
 // Computes the effect of a membership change without making it.
 
 import { type Address, asNodeId } from '../../../../base/ids.ts';
+import { nameProcess } from '../../../../base/process-names.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { needsPlan, withPlan } from '../../../topology/partitions.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
@@ -59,6 +60,36 @@ export function withProposedChange(
     if (known !== undefined) next = withChangedMember(next, known.id, { capacity: share });
   }
   return next;
+}
+
+/** Returns the topology in which a machine that joins has this many processes. */
+export function withProcesses(
+  topology: AgreedTopology,
+  first: ClusterMember,
+  count: number,
+): AgreedTopology {
+  let next = topology;
+  for (let number = 2; number <= count; number++) {
+    const name = nameProcess(first.name, number);
+    const known = next.members.find((member) => member.name === name);
+    if (known !== undefined && isPresent(known)) continue;
+    const id = known?.id ?? asNodeId(String(number).padStart(NEWCOMER_ID.length, '0'));
+    next = withJoinedMember(next, { ...first, id, name });
+  }
+  return next;
+}
+
+/** Whether `after` starts a migration, or calls for another migration than `before` does. */
+export function changesGoal(before: AgreedTopology, after: AgreedTopology): boolean {
+  const describeGoal = ({ members, partitions = [], placement }: AgreedTopology) => {
+    const shares = members.map(
+      ({ capacity, membership = 'in' }) => membership === 'in' && capacity,
+    );
+    const modes = partitions.map(({ keyspace, partition }) => [keyspace, partition]);
+    return JSON.stringify([shares, modes, (placement.moving ?? placement).quorums]);
+  };
+  const isPlanned = before.placement.moving === undefined && after.placement.moving !== undefined;
+  return isPlanned || describeGoal(before) !== describeGoal(after);
 }
 
 /**

@@ -4,7 +4,7 @@
 // Every node accepts these requests, because any node may propose a topology (see the controller's
 // change()). Impossible changes are rejected before they are proposed, because a decided topology
 // must be valid on every node. Changes that discard replicas are rejected unless they are confirmed
-// (copy-guard.ts).
+// (copy-guard.ts), and so are changes for which the disks have no room (room-guard.ts).
 
 import { KvorumError } from '../../../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../../../base/ids.ts';
@@ -55,9 +55,10 @@ import { isInMinority } from '../../reachability.ts';
 import type { Standing } from '../../status.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
 import {
+  changesGoal,
   checkPlacementPossible,
   type ProposedChange,
-  withNextPlan,
+  withProcesses,
   withProposedChange,
 } from './change-preview.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
@@ -69,6 +70,7 @@ import type {
   RebuildProgress,
 } from './move-progress.ts';
 import { listKeyspacesOn, type PartitionReport, reportPartitions } from './partition-report.ts';
+import type { NodeDisk, RoomForecast, RoomGuard } from './room-guard.ts';
 import { type StopAdvice, type StopReports, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
 
@@ -124,7 +126,13 @@ export interface JoiningNode extends MemberDescription {
   readonly inNewPod?: boolean | undefined;
   /** Name of the member that the joining node replaces. */
   readonly replace?: string | undefined;
+  /** The disk that must have room for the node's share; absent if it is not to be checked. */
+  readonly storage?: { readonly disk: NodeDisk; readonly processes: number } | undefined;
 }
+
+export interface ChangePreview extends MovePreview, RoomForecast {}
+
+type Change = (latest: AgreedTopology) => AgreedTopology;
 
 interface KnownAddresses extends Pick<TopologyReport, 'clusterId' | 'clusterUuid'> {
   readonly members: readonly Pick<ClusterMember, 'id' | 'peerAddress'>[];
@@ -137,8 +145,14 @@ export type ChangeOutcome =
   | { readonly kind: 'no-majority'; readonly voters: readonly string[]; readonly needed: number };
 
 export interface Confirmation {
-  /** Whether the operator accepts that replicas of keys are discarded. */
+  /** Whether the operator accepts that replicas of keys are discarded, or that disks lack room. */
   readonly isConfirmed?: boolean;
+}
+
+interface RoomCheck {
+  readonly findShortages: (next: AgreedTopology) => Promise<readonly string[]>;
+  /** What to do about a shortage. */
+  readonly fix: string;
 }
 
 interface MemberChangesDependencies {
@@ -147,11 +161,7 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
-  /** Resolves with the plan if the disks have room for it. */
-  readonly checkPlan: (
-    current: PlacedTopology,
-    plan: AgreedTopology,
-  ) => Promise<AgreedTopology | undefined>;
+  readonly room: RoomGuard;
 }
 
 export class MemberChanges {
@@ -160,7 +170,7 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
-  readonly #checkPlan: MemberChangesDependencies['checkPlan'];
+  readonly #room: RoomGuard;
 
   constructor(dependencies: MemberChangesDependencies) {
     const { map, identity, reservations, controller, progress } = dependencies;
@@ -169,7 +179,7 @@ export class MemberChanges {
     this.#controller = controller;
     this.#progress = progress;
     this.#reservations = reservations;
-    this.#checkPlan = dependencies.checkPlan;
+    this.#room = dependencies.room;
   }
 
   report(): TopologyReport {
@@ -255,7 +265,7 @@ export class MemberChanges {
    * FOREIGN_DIRECTORY, NO_ANSWER, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
   async join(request: JoiningNode): Promise<ChangeOutcome> {
-    const { clusterId, clusterUuid, inNewPod, keyspaces, release, replace, ...newcomer } = request;
+    const { clusterId, clusterUuid, inNewPod, keyspaces, release, replace, storage, ...newcomer } = request;
     const { members, topology } = this.#map;
     if (clusterId !== undefined && clusterId !== topology.clusterId) {
       const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;
@@ -282,15 +292,21 @@ export class MemberChanges {
       }
     }
     const replacedIndex = replace === undefined ? index : this.#indexOfMachine(replace);
+    const findShortages = async (next: AgreedTopology) => {
+      if (storage === undefined) return [];
+      const grown = withProcesses(next, member, storage.processes);
+      return await this.#room.findShortages(grown, { node: member.name, disk: storage.disk });
+    };
+    const check = { findShortages, fix: JOIN_WITHOUT_ROOM_FIX };
     if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
-      return await this.#change((latest) => {
+      return await this.#changeIfRoom(check, (latest) => {
         this.#checkAdmission(latest, request);
         return withJoinedMember(latest, member);
       });
     }
     const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
     const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
-    return await this.#change((latest) => {
+    return await this.#changeIfRoom(check, (latest) => {
       this.#checkAdmission(latest, request);
       const old = latest.members.find((each) => each.id === left.id);
       return old !== undefined && isPresent(old)
@@ -332,7 +348,7 @@ export class MemberChanges {
       const fix = `Stop it first, or remove it gracefully: kvorum leave ${name}`;
       throw new KvorumError('BAD_OPTION', `${name} is alive, so it cannot be declared lost`, fix);
     }
-    return await this.#change(
+    return await this.#move(
       (latest) => withChangedMember(latest, id, { membership: to }),
       confirmation,
     );
@@ -396,6 +412,7 @@ export class MemberChanges {
       );
     }
     checkPlacementPossible(next, topology.configured);
+    if (!isConfirmed) await this.#refuseShortages(next, this.#moveCheck);
     await this.#controller.recover((latest) => {
       const without = withRecovery(latest, ids);
       if (!isConfirmed) refuseCopyLoss(this.#map, without);
@@ -404,18 +421,23 @@ export class MemberChanges {
   }
 
   /** Changes a member's capacity, which is its share of the keys. Rejects like join(). */
-  async setCapacity(name: string, capacity: number): Promise<ChangeOutcome> {
+  async setCapacity(
+    name: string,
+    capacity: number,
+    confirmation: Confirmation = {},
+  ): Promise<ChangeOutcome> {
     const known = this.#map.members[this.#indexOfMachine(name)] as ClusterMember;
     if (known.capacity === capacity) return this.#unchanged();
-    return await this.#change((latest) => withCapacity(latest, known.id, capacity));
+    return await this.#move((latest) => withCapacity(latest, known.id, capacity), confirmation);
   }
 
-  /** Gathers (`none`) or spreads a keyspace. Rejects with NO_SUCH_KEYSPACE or BAD_OPTION. */
+  /** Gathers (`none`) or spreads a keyspace. Rejects with NO_SUCH_KEYSPACE, or like join(). */
   async setPartition(
     name: string,
     partition: PartitionChoice['partition'],
+    confirmation: Confirmation = {},
   ): Promise<ChangeOutcome> {
-    return await this.#change(this.#choose(name, partition));
+    return await this.#move(this.#choose(name, partition), confirmation);
   }
 
   /** Returns the change for an operator's choice. Throws like setPartition(). */
@@ -429,19 +451,12 @@ export class MemberChanges {
   }
 
   /** Places the slots as in a new cluster. Rejects like join(). */
-  async placeInCopysets(): Promise<ChangeOutcome> {
+  async placeInCopysets(confirmation: Confirmation = {}): Promise<ChangeOutcome> {
     const { topology } = this.#map;
     const plan = this.#planCopysets(topology);
-    if (plan !== undefined && (await this.#checkPlan(topology, plan)) !== plan) {
-      const why = 'the plan would move a gathered keyspace to a node that may have no room for it';
-      const fix =
-        'Try again in a minute, when the keyspace has been measured. If the error remains, ' +
-        'add disk space or run kvorum keyspace spread NAME.';
-      throw new KvorumError('BAD_OPTION', why, fix);
-    }
-    return await this.#change((latest) => {
+    return await this.#move((latest) => {
       return (latest === topology ? plan : this.#planCopysets(latest)) ?? latest;
-    });
+    }, confirmation);
   }
 
   #planCopysets(topology: AgreedTopology): AgreedTopology | undefined {
@@ -456,19 +471,19 @@ export class MemberChanges {
   }
 
   /**
-   * Changes the keyspace records. Rejects with PLACEMENT_IMPOSSIBLE, LEVEL_IMPOSSIBLE, or any error
-   * that `change` throws.
+   * Changes the keyspace records. Rejects like join(), and with any error that `change` throws.
    */
   async changeKeyspaces(
     change: (latest: PlacedTopology) => AgreedTopology,
+    confirmation: Confirmation = {},
   ): Promise<ChangeOutcome> {
     const map = this.#map;
-    return await this.#change(() => {
+    return await this.#move(() => {
       const next = change(map.topology);
       // The layouts of a migration in progress must be possible too.
       new PlacedTopology({ ...next, keyspaces: map.topology.local }, map.topology);
       return next;
-    });
+    }, confirmation);
   }
 
   /** Changes the function libraries. Rejects with any error that `change` throws. */
@@ -488,7 +503,7 @@ export class MemberChanges {
   /**
    * Estimates what a change would migrate after the current migration. Rejects like join().
    */
-  async preview(proposal: ProposedChange): Promise<MovePreview> {
+  async preview(proposal: ProposedChange): Promise<ChangePreview> {
     await this.surveySizes();
     let next = withProposedChange(this.#map.topology, proposal);
     if (proposal.add !== undefined && proposal.remove !== undefined) {
@@ -501,23 +516,22 @@ export class MemberChanges {
     if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
     if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
     if (proposal.copysets) {
-      return this.previewTopology(next, this.#planCopysets(next));
+      return await this.previewTopology(next, this.#planCopysets(next));
     }
     const idle = { ...next, placement: finalPlacement(next) };
     const inCopysets = isBalanced(idle) ? undefined : await this.#controller.planIfEmpty(idle);
-    return this.previewTopology(next, inCopysets, proposal.add?.name);
+    return await this.previewTopology(next, inCopysets, proposal.add?.name);
   }
 
   /** Like preview(), for the topology that a change would produce, and its plan if it has any. */
-  previewTopology(next: AgreedTopology, plan?: AgreedTopology, newNode?: string): MovePreview {
+  async previewTopology(
+    next: AgreedTopology,
+    plan?: AgreedTopology,
+    newNode?: string,
+  ): Promise<ChangePreview> {
     const { present, topology } = this.#map;
     const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
-    const { configured } = topology;
-    const marked = withDownMembers(plan ?? next, down);
-    const planned =
-      plan === undefined
-        ? withNextPlan(marked, configured)
-        : new PlacedTopology({ ...marked, keyspaces: configured });
+    const { planned, ...room } = await this.#room.forecast(withDownMembers(plan ?? next, down));
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = findShortKeyspaces(topology).map(formatCondition);
     const warnings = findShortKeyspaces({ configured: planned.configured, keyspaces })
@@ -525,7 +539,13 @@ export class MemberChanges {
       .filter((message) => !known.includes(message));
     const copyLoss = describeCopyLoss(topology, next);
     const partitions = reportPartitions(planned);
-    const preview = { ...this.#progress.previewOf(planned), warnings, copyLoss, partitions };
+    const preview = {
+      ...this.#progress.previewOf(planned),
+      ...room,
+      warnings,
+      copyLoss,
+      partitions,
+    };
     if (newNode === undefined) return preview;
     return { ...preview, keyspacesOnNewNode: listKeyspacesOn(planned, newNode) };
   }
@@ -554,10 +574,43 @@ export class MemberChanges {
     return this.#map.members.some((member) => member.name === name);
   }
 
-  async #change(
-    change: (latest: AgreedTopology) => AgreedTopology,
-    { isConfirmed }: Confirmation = {},
-  ): Promise<ChangeOutcome> {
+  get #moveCheck(): RoomCheck {
+    return { findShortages: (next) => this.#room.findShortages(next), fix: MOVE_WITHOUT_ROOM_FIX };
+  }
+
+  /** Makes a change of an operator that may move data. */
+  #move(change: Change, confirmation: Confirmation): Promise<ChangeOutcome> {
+    return confirmation.isConfirmed
+      ? this.#change(change, confirmation)
+      : this.#changeIfRoom(this.#moveCheck, change);
+  }
+
+  /** A concurrent change repeats the check, because two changes may fit only one at a time. */
+  async #changeIfRoom(check: RoomCheck, change: Change): Promise<ChangeOutcome> {
+    for (;;) {
+      const checked = this.#map.topology;
+      const next = change(checked);
+      if (!changesGoal(checked, next)) return await this.#change(change);
+      checkPlacementPossible(next, checked.configured);
+      await this.#refuseShortages(next, check);
+      let isOutdated = false;
+      const outcome = await this.#change((latest) => {
+        isOutdated = changesGoal(checked, latest);
+        return isOutdated ? latest : change(latest);
+      });
+      if (!isOutdated || outcome.kind !== 'decided') return outcome;
+    }
+  }
+
+  /** The error names a loss of replicas too, because one confirmation accepts both. */
+  async #refuseShortages(next: AgreedTopology, { findShortages, fix }: RoomCheck): Promise<void> {
+    const shortages = await findShortages(next);
+    if (shortages.length === 0) return;
+    const problems = [...shortages, ...describeCopyLoss(this.#map.topology, next)];
+    throw new KvorumError('CONFIRMATION_REQUIRED', problems.join('; '), fix);
+  }
+
+  async #change(change: Change, { isConfirmed }: Confirmation = {}): Promise<ChangeOutcome> {
     const { configured } = this.#map.topology;
     let { voters } = this.#map.topology;
     const outcome = await this.#controller.change((latest) => {
@@ -617,6 +670,14 @@ export class MemberChanges {
 const OTHER_DIRECTORY_FIX =
   'Keep that directory: it may hold the only copy of its keys. Check the address in --join, or ' +
   'name a new directory with --data.';
+
+const MOVE_WITHOUT_ROOM_FIX =
+  'Nothing was changed. Add a node first, enlarge the disks, or delete keys. With --force ' +
+  '(?force=true over HTTP), the move starts anyway, and pauses when the room runs out.';
+
+const JOIN_WITHOUT_ROOM_FIX =
+  'Nothing was changed. Enlarge the disk, or give the node a smaller share with --capacity. With ' +
+  '--force-join, the move starts anyway, and pauses when the room runs out.';
 
 function isSame(known: ClusterMember, member: Partial<ClusterMember>): boolean {
   const names = Object.keys(member) as (keyof ClusterMember)[];

@@ -17,12 +17,14 @@ import { withCapacityReduction } from '../../../topology/steps.ts';
 import { contactOf } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { Controller } from '../decisions/controller.ts';
+import type { RoomGuard } from '../members/room-guard.ts';
 
 interface HotNodeDetectorDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
   readonly controller: Controller;
+  readonly room: RoomGuard;
   readonly traffic: SlotTraffic;
   /** How long the node must be hot before it sheds slots. */
   readonly afterMs: number;
@@ -67,7 +69,7 @@ export class HotNodeDetector {
   }
 
   async #check(): Promise<void> {
-    const { afterMs, clock, log, map, controller, traffic } = this.#dependencies;
+    const { afterMs, clock, log, map, controller, room, traffic } = this.#dependencies;
     const { id, relief: known } = map.topology.members[map.self] ?? {};
     const { present, self } = map;
     // Compare only within this data center, because clients of other data centers use their own
@@ -94,6 +96,14 @@ export class HotNodeDetector {
       return;
     }
     const slots = traffic.above(HOT_SHARE);
+    const shortages = await room.findShortages(
+      withCapacityReduction(map.topology, id, { share, slots }),
+    );
+    if (shortages.length > 0) {
+      // The next attempt waits as long as the first.
+      this.#memory = {};
+      return log.warn('share of slots not changed', { why: shortages.join('; ') });
+    }
     const { kind } = await controller.change((latest) =>
       withCapacityReduction(latest, id, { share, slots }),
     );

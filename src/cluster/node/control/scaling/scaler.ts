@@ -24,11 +24,14 @@ import type { HealthCondition } from '../../conditions/condition.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { withNextPlan } from '../members/change-preview.ts';
 import { refuseCopyLoss } from '../members/copy-guard.ts';
+import type { RoomGuard } from '../members/room-guard.ts';
 import { findHotspot, holdsUnpartitioned, type KeyspaceOutlook } from './hotspot.ts';
 import { machineTarget, type ScalingOptions } from './machines.ts';
 import type { ScaleExchange, ScaleSummary } from './scale-exchange.ts';
 
 const TICK_MS = 1_000;
+/** A removal that has not fitted on the disks is checked again after this time. */
+const ROOM_RETRY_MS = 30_000;
 
 interface ScalerDependencies {
   readonly map: ClusterMap;
@@ -36,6 +39,7 @@ interface ScalerDependencies {
   readonly log: Log;
   readonly controller: Controller;
   readonly exchange: ScaleExchange;
+  readonly room: RoomGuard;
   readonly options: ScalingOptions;
   readonly outlook: KeyspaceOutlook;
 }
@@ -60,6 +64,8 @@ export class Scaler {
   #memory: ScaleState | undefined;
   /** The epoch in which removing the next member was found to be impossible. */
   #blockedInEpoch: number | undefined;
+  /** Why the last removal has not fitted on the disks, and when it is checked again. */
+  #shortage: { readonly why: string; readonly untilMs: number } | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -139,7 +145,9 @@ export class Scaler {
       },
       { ...options.rules, ...this.range },
     );
-    exchange.setSummary({ why: decision.why, problem: options.machines?.problem });
+    if (staying.length <= decision.wanted) this.#shortage = undefined;
+    const summary = [decision.why, ...(this.#shortage ? [this.#shortage.why] : [])].join(', but ');
+    exchange.setSummary({ why: summary, problem: options.machines?.problem });
     if (decision.wanted !== topology.wanted) {
       const change = { from: topology.wanted, to: decision.wanted };
       const outcome = await controller.change((latest) => withWantedNodeCount(latest, change));
@@ -168,20 +176,23 @@ export class Scaler {
   }
 
   async #removeOneMember(staying: readonly number[]): Promise<void> {
-    const { map, controller } = this.#dependencies;
+    const { clock, map, controller, room } = this.#dependencies;
     const leaver = this.#chooseLeaver(staying);
     if (leaver === undefined || this.#blockedInEpoch === map.epoch) return;
+    if (clock.monotonicMs() < (this.#shortage?.untilMs ?? 0)) return;
+    const { topology } = map;
+    const next = withSurplusMemberLeaving(topology, leaver.id);
+    if (next === topology) return;
     // Check first that a plan without the member exists, because otherwise it would never finish
     // leaving.
     this.#blockedInEpoch = map.epoch;
-    await controller.change((latest) => {
-      const next = withSurplusMemberLeaving(latest, leaver.id);
-      if (next === latest) return next;
-      refuseCopyLoss(map, next);
-      withNextPlan(next, map.topology.configured);
-      return next;
-    });
+    refuseCopyLoss(map, next);
+    withNextPlan(next, topology.configured);
     this.#blockedInEpoch = undefined;
+    const why = (await room.findShortages(next)).join('; ');
+    this.#shortage = why === '' ? undefined : { why, untilMs: clock.monotonicMs() + ROOM_RETRY_MS };
+    if (this.#shortage !== undefined) return;
+    await controller.change((latest) => (latest === topology ? next : latest));
   }
 
   #chooseLeaver(staying: readonly number[]): ClusterMember | undefined {
