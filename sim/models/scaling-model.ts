@@ -8,10 +8,9 @@
 
 import {
   DEFAULT_SCALE_DELAYS,
-  decideScale,
-  type ScaleDecision,
   type ScaledCluster,
-} from '../../src/cluster/topology/scaling.ts';
+} from '../../src/cluster/topology/scale-state.ts';
+import { decideScale, type ScaleDecision } from '../../src/cluster/topology/scaling.ts';
 import { IDLE, type Load } from '../../src/dynamo/membership/gossip-message.ts';
 import { SimRandom } from '../world/sim-random.ts';
 

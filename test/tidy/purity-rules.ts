@@ -30,6 +30,7 @@ const PURE: readonly string[] = [
   'src/cluster/node/transport/pending-requests.ts',
   'src/cluster/node/served-requests.ts',
   'src/cluster/topology/disk-room.ts',
+  'src/cluster/topology/disk-trend.ts',
   'src/cluster/topology/load-trend.ts',
   'src/cluster/topology/keyspace-copies.ts',
   'src/cluster/topology/keyspace-records.ts',

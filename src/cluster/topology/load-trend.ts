@@ -10,9 +10,9 @@
 
 import { assert } from '../../base/assert.ts';
 import type { Load } from '../../dynamo/membership/gossip-message.ts';
+import { type DiskTrend, type MemberDisk, updateDiskTrend } from './disk-trend.ts';
 
-export interface ScaledMember {
-  readonly name: string;
+export interface ScaledMember extends MemberDisk {
   readonly isAlive: boolean;
   /** Whether the member holds unpartitioned keyspaces with many of the requests or bytes. */
   readonly holdsUnpartitioned?: boolean;
@@ -42,6 +42,8 @@ export interface ClusterLoad {
   readonly kvorumClientRates?: ReadonlyMap<string, number>;
   /** Whether one busy node leads a whole keyspace only because the cluster has just N nodes. */
   readonly lacksLeaders?: boolean;
+  /** How long one more node would take to receive its slots. */
+  readonly moveMs?: number;
 }
 
 export interface TrendRules {
@@ -65,6 +67,8 @@ export interface Trend {
   readonly full: number;
   /** The highest disk usage of any member. */
   readonly fullest: number;
+  /** The forecast for the disks of the members that more nodes would relieve. */
+  readonly disks: DiskTrend;
   /** Requests per second that all members serve. */
   readonly requests: number;
   /** The hotspot's fraction of the requests. */
@@ -138,7 +142,7 @@ export function updateTrend(
   { upAfterMs, requestsMax }: TrendRules,
   busyMax: number,
 ): Trend {
-  const { nowMs, members, kvorumClientRates } = cluster;
+  const { nowMs, members, kvorumClientRates, moveMs = 0 } = cluster;
   assert(members.length > 0, 'a cluster must have at least one member');
   const passedMs = Math.min(SAMPLE_WEIGHT_MAX * upAfterMs, nowMs - (before?.atMs ?? nowMs));
   const weight = 1 - Math.exp(-passedMs / (upAfterMs / 2));
@@ -165,6 +169,7 @@ export function updateTrend(
     busy,
     full,
     fullest: smooth(before?.fullest, sample.fullest, weight),
+    disks: updateDiskTrend(before?.disks, listRelievable(members), { nowMs, moveMs, upAfterMs }),
     requests: smooth(before?.requests, sample.requests, weight),
     hotShare: smooth(before?.hotShare, cluster.hotspot?.share ?? 0, weight),
     highSinceMs,
@@ -180,8 +185,7 @@ function takeSample(
   requestsMax: number | undefined,
 ) {
   const busyOf = ({ load }: ScaledMember) => utilizationOf(load, requestsMax);
-  const others = members.filter(({ holdsUnpartitioned }) => !holdsUnpartitioned);
-  const relievable = others.length > 0 ? others : members;
+  const relievable = listRelievable(members);
   const rejecting = members.filter(({ load }) => load.refusedPerSecond > 0);
   return {
     atMs: nowMs,
@@ -193,6 +197,11 @@ function takeSample(
     names: rejecting.map(({ name }) => name),
     rejectingBusy: meanOf(rejecting, busyOf),
   };
+}
+
+function listRelievable(members: readonly ScaledMember[]): readonly ScaledMember[] {
+  const others = members.filter(({ holdsUnpartitioned }) => !holdsUnpartitioned);
+  return others.length > 0 ? others : members;
 }
 
 function updateOverload(

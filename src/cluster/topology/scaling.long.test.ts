@@ -4,16 +4,15 @@ import { memberOf } from '../../../test/support/replication/test-members.ts';
 import { IDLE, type Load } from '../../dynamo/membership/gossip-message.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { Member } from '../../dynamo/ring/ring.ts';
+import { updateDiskTrend } from './disk-trend.ts';
 import type { Hotspot, ScaledMember } from './load-trend.ts';
 import {
   DEFAULT_SCALE_DELAYS,
-  decideScale,
-  nodesNeeded,
-  type ScaleDecision,
   type ScaledCluster,
   type ScaleRules,
   type ScaleState,
-} from './scaling.ts';
+} from './scale-state.ts';
+import { decideScale, nodesNeeded, type ScaleDecision } from './scaling.ts';
 
 const SECOND = 1_000;
 const MINUTE = 60 * SECOND;
@@ -234,6 +233,64 @@ test('disks full of data trigger growth, disks full of other files do not', () =
   equal(decisionIn({ nodes: 4, load: withoutOne, forMs: HOUR }).wanted, 4, 'three would be full');
 });
 
+interface Filling {
+  /** The data of the cluster at a given time, in per cent of one disk. */
+  readonly dataAt: (ms: number) => number;
+  readonly moveMs: number;
+  readonly nodes?: number;
+}
+
+/** Simulates ten hours. Returns the wanted counts, and the highest disk usage in per cent. */
+function fill({ dataAt, moveMs, nodes: initial = 3 }: Filling) {
+  const counts = [initial];
+  let nodes = initial;
+  let memory: ScaleState | undefined;
+  let movesUntilMs = 0;
+  let peak = 0;
+  for (let nowMs = 0; nowMs < 10 * HOUR; nowMs += TICK_MS) {
+    const wanted = counts.at(-1) as number;
+    const isMoving = nowMs < movesUntilMs;
+    if (!isMoving) nodes = wanted;
+    const dataPercent = dataAt(nowMs) / nodes;
+    peak = Math.max(peak, dataPercent);
+    const loads = membersWith(nodes, { dataPercent, freePercent: Math.max(0, 100 - dataPercent) });
+    const members = loads.map((member) => ({ ...member, reservePercent: 10 }));
+    const cluster = { nowMs, members, wanted, needed: 3, isMoving, moveMs };
+    const decision = decideScale(memory, cluster, RULES);
+    memory = decision.memory;
+    if (decision.wanted === wanted) continue;
+    counts.push(decision.wanted);
+    // A machine takes two minutes to start.
+    movesUntilMs = nowMs + 2 * MINUTE + moveMs;
+  }
+  return { counts, peak };
+}
+
+test('nodes are added so early that their move ends before the disks are full', () => {
+  for (const [fillsInMs, moveMs] of [
+    [10 * MINUTE, MINUTE],
+    [2 * HOUR, 40 * MINUTE],
+    [6 * HOUR, 2 * HOUR],
+  ] as const) {
+    const { counts, peak } = fill({ dataAt: (ms) => 300 * Math.min(1, ms / fillsInMs), moveMs });
+    ok(peak < 90, `${peak} % with ${counts.join(', ')} nodes`);
+    equal(counts[1], 5);
+  }
+});
+
+test('neither a jump of the data, nor fast growth on empty disks adds a node', () => {
+  deepEqual(fill({ dataAt: (ms) => (ms < HOUR ? 30 : 210), moveMs: HOUR }).counts, [3]);
+  const briefly = (ms: number) => 100 * Math.min(1, ms / (5 * MINUTE));
+  deepEqual(fill({ dataAt: briefly, moveMs: HOUR }).counts, [3]);
+});
+
+test('no node leaves while the growth of the data would soon need it again', () => {
+  const cluster = { nodes: 4, moveMs: 2 * HOUR };
+  deepEqual(fill({ ...cluster, dataAt: () => 150 }).counts, [4, 3]);
+  const growing = (ms: number) => Math.min(220, 120 + (30 * ms) / HOUR);
+  deepEqual(fill({ ...cluster, dataAt: growing }).counts, [4]);
+});
+
 test('machines that never joined are no longer wanted once the load is gone', () => {
   const waiting = { nodes: 4, wanted: 8, forMs: 31 * MINUTE };
   equal(decisionIn({ ...waiting, load: { busyPercent: 60 } }).wanted, 8);
@@ -307,6 +364,7 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
       busy: 1,
       full: 0,
       fullest: 0,
+      disks: updateDiskTrend(undefined, [], { nowMs: HOUR, moveMs: 0, upAfterMs: MINUTE }),
       highSinceMs: HOUR,
       highBusy: 1,
       overload: undefined,

@@ -3,9 +3,11 @@
 // stops the machines.
 //
 //   grow     for `upAfterMs`, utilization is above 70 % or data fills more than 75 % of its disk
-//            space; or busy nodes reject 0.5 % of the requests for a quarter of that time
+//            space; or busy nodes reject 0.5 % of the requests for a quarter of that time; or
+//            at once, if a disk would be full before a later move could end (disk-trend.ts)
 //   shrink   by one node, if for `downAfterMs` the two figures would be below 50 % and 60 % without
-//            it, no single member would be above 70 % and 75 %, and no request is rejected
+//            it, no single member would be above 70 % and 75 %, no request is rejected, and the
+//            forecast for the disks would stay far from the next growth
 //   wait     while slots migrate or a member is down or rebuilding, because the load will differ
 //            afterwards; and during the cooldown after each change
 //
@@ -34,115 +36,42 @@
 import { countMachines } from '../../base/process-names.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { Member } from '../../dynamo/ring/ring.ts';
-import { findBottleneck, percent, type ScaleAdvice } from './bottlenecks.ts';
+import { findBottleneck } from './bottlenecks.ts';
+import { isRunningOut } from './disk-trend.ts';
 import {
-  type ClusterLoad,
   DISK_USAGE_THRESHOLDS,
   rejectedShareOf,
   rejectionsNeedNodes,
-  rejectsForProcessorTime,
   type Trend,
-  type TrendRules,
   timeUntilLasting,
   UTILIZATION_THRESHOLDS,
   updateTrend,
 } from './load-trend.ts';
+import { describeLoad, explainUnchangedCount, type ScaleExplanation } from './scale-explanation.ts';
+import {
+  type CalmState,
+  cooldownLeftMs,
+  type GrowthStep,
+  isKnownTooFew,
+  limitsOf,
+  SAME_LOAD_FACTOR,
+  type ScaledCluster,
+  type ScaleRules,
+  type ScaleState,
+  type ShrinkStep,
+  shrinkDelayMs,
+} from './scale-state.ts';
 
-export interface ScaleRules extends TrendRules {
-  /** Minimum and maximum node count. */
-  readonly min: number;
-  readonly max: number;
-  /** How long the load must be low before the cluster shrinks by one node. */
-  readonly downAfterMs: number;
-}
-
-/**
- * Default delays. Half an hour outlasts most dips in the load, and one surplus node costs little.
- */
-export const DEFAULT_SCALE_DELAYS = { upAfterMs: 2 * 60_000, downAfterMs: 30 * 60_000 } as const;
-
-/** The end of the explanation for a cluster whose size fits its load. */
-export const NO_CHANGE = 'which calls for no change';
-
-/** The cluster before it last grew for lack of processor time. */
-export interface GrowthStep {
-  readonly nodes: number;
-  readonly busy: number;
-  /** Requests per second of the whole cluster. */
-  readonly requests: number;
-  /** The fraction of the requests that were rejected. Release 0.4.0 leaves it out. */
-  readonly rejectedShare?: number;
-  /** Whether the new nodes have not lowered the load. */
-  readonly hasFailed?: boolean;
-}
-
-/** The last step of shrinking. */
-interface ShrinkStep {
-  readonly atMs: number;
-  /** The node count after the step. */
-  readonly nodes: number;
-  /** Requests per second of the whole cluster before the step. */
-  readonly requests: number;
-  /** Whether the same load has overloaded the remaining nodes after the step. */
-  readonly hasFailed?: boolean;
-}
-
-export interface ScaledCluster extends ClusterLoad {
-  /** The wanted node count in the latest topology. */
+export interface ScaleDecision extends ScaleExplanation {
   readonly wanted: number;
-  /** Minimum node count at which every keyspace can have all its replicas. */
-  readonly needed: number;
-  /** Whether a slot migration is running or pending. */
-  readonly isMoving: boolean;
-}
-
-export interface ScaleDecision {
-  readonly wanted: number;
-  /**
-   * An explanation for operators, also of why nothing changes: `event loops are busy 91 % of the
-   * time, but the maximum of 12 nodes is reached`.
-   */
-  readonly why: string;
   /**
    * Whether a member may leave now: no member is down or rebuilding, and no slots are migrating.
    */
   readonly isCalm: boolean;
-  readonly advice?: ScaleAdvice | undefined;
-  /** Whether the advice is to raise the maximum. Any other advice means that nodes do not help. */
-  readonly isAtMaximum?: boolean;
   /** The state to pass to the next decision. */
   readonly memory: ScaleState;
 }
 
-export interface ScaleState {
-  /** The time of the last change of the wanted count, or else of the first decision. */
-  readonly changedMs: number;
-  /**
-   * The smoothed load. Absent while a member is down or rebuilding or slots are migrating, because
-   * load measured then does not predict later load.
-   */
-  readonly trend?: Trend | undefined;
-  /** Since when the trend would allow one node less. */
-  readonly lowSinceMs?: number | undefined;
-  /** The last step of growth, until it is known to have helped. */
-  readonly step?: GrowthStep | undefined;
-  readonly shrink?: ShrinkStep | undefined;
-  /**
-   * The most requests per second that the average node has served in an overloaded cluster. Each
-   * growth for overload resets it, because the requests may have become more costly.
-   */
-  readonly nodeRateMax?: number | undefined;
-}
-
-/** The state of a calm cluster. */
-interface CalmState extends ScaleState {
-  readonly trend: Trend;
-}
-
-/**
- * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
- */
-const COOLDOWN_FACTOR = 2.5;
 /**
  * Nodes with a low CPU quota stay slow for this long after a migration, while they compact tables
  * and compile code again. The wait for them is at most this multiple of a short `upAfterMs`.
@@ -161,12 +90,10 @@ const REJECTIONS_LEFT_MAX = 0.5;
 const LOW_RATE_SHARE = 1 / 3;
 /** At such a low rate, only a higher utilization shows that the requests have become costly. */
 const LOW_RATE_BUSY_MAX = 0.9;
-/** Request rates that differ by less than this factor count as the same load. */
-const SAME_LOAD_FACTOR = 1.25;
+/** The disks must be forecast to stay below this usage without a node. At 1, the cluster grows. */
+const SHRUNK_FORECAST_MAX = 0.85;
 /** An overload is blamed on a shrink for this long after its migration, in units of `upAfterMs`. */
 const SHRINK_TRIAL_FACTOR = 5;
-/** A failed shrink is tried again after a day, because the requests may have become cheaper. */
-const SHRINK_RETRY_MS = 86_400_000;
 /**
  * The controller samples once a second. After a gap this long, such as a process pause, the trend
  * starts over.
@@ -247,7 +174,6 @@ function decideFromTrend(
   const { nowMs, wanted } = cluster;
   const { minNodes, maxNodes } = limitsOf(cluster, rules);
   const count = countMachines(cluster.members);
-  const load = describeLoad(trend, rules);
   const bottleneck = findBottleneck(trend, cluster, rules);
   const isUnproven = step !== undefined && count > step.nodes;
   const change = proposeChange(state, cluster, {
@@ -257,31 +183,21 @@ function decideFromTrend(
   const within = Math.min(maxNodes, Math.max(minNodes, change?.nodes ?? wanted));
   // Until a node of the last step joins, the load is that of the same nodes, so the step may grow.
   const enlargesStep = step?.nodes === count && count < wanted && wanted < within;
-  const mayChange = enlargesStep || cooldownLeftMs(state, nowMs, rules) <= 0;
+  const mayChange =
+    enlargesStep || isRunningOut(trend.disks) || cooldownLeftMs(state, nowMs, rules) <= 0;
   if (change !== undefined && within !== wanted && mayChange) {
     const isForOverload = within > wanted && isOverloaded(trend, rules);
     const nodeRateMax = isForOverload ? measureNodeRate(trend, count) : state.nodeRateMax;
     const memory = { changedMs: nowMs, nodeRateMax, step: change.step, shrink: change.shrink };
-    return { wanted: within, why: load, isCalm: true, memory };
+    return { wanted: within, why: describeLoad(trend, rules), isCalm: true, memory };
   }
-  const unchanged = { wanted, isCalm: true, memory: state };
-  const stepAdvice = step?.hasFailed ? adviseOnStep(step, trend, count) : undefined;
-  const advice = bottleneck?.advice ?? stepAdvice;
-  if (advice) return { ...unchanged, why: `${load}, but more nodes would not help`, advice };
-  const why = `${load}, ${explainInaction(state, cluster, rules)}`;
-  if (change === undefined || change.nodes <= count || count < maxNodes) {
-    return { ...unchanged, why };
-  }
-  return { ...unchanged, why, advice: adviseOnMaximum(maxNodes), isAtMaximum: true };
-}
-
-function limitsOf({ needed }: ScaledCluster, { min, max }: ScaleRules) {
-  const minNodes = Math.max(min, needed);
-  return { minNodes, maxNodes: Math.max(max, minNodes) };
-}
-
-function cooldownLeftMs({ changedMs }: ScaleState, nowMs: number, rules: ScaleRules): number {
-  return changedMs + COOLDOWN_FACTOR * rules.upAfterMs - nowMs;
+  const findings = { state, bottleneckAdvice: bottleneck?.advice, proposedNodes: change?.nodes };
+  return {
+    wanted,
+    isCalm: true,
+    memory: state,
+    ...explainUnchangedCount(findings, cluster, rules),
+  };
 }
 
 function recoveryMs({ upAfterMs }: ScaleRules): number {
@@ -314,11 +230,12 @@ function findObstacle({ members, isMoving }: ScaledCluster): string | undefined 
 }
 
 function canSpareNode({ nodeRateMax = 0, trend }: CalmState, count: number): boolean {
-  const { busy, full, fullest, members, overload, requests } = trend;
+  const { busy, disks, full, fullest, members, overload, requests } = trend;
   const withoutOne = count / (count - 1);
   const hasRoom =
     full * withoutOne < DISK_USAGE_THRESHOLDS.low &&
-    fullest * withoutOne < DISK_USAGE_THRESHOLDS.high;
+    fullest * withoutOne < DISK_USAGE_THRESHOLDS.high &&
+    disks.fullestLater * withoutOne < SHRUNK_FORECAST_MAX;
   if (overload !== undefined || !hasRoom) return false;
   const { high, low } = UTILIZATION_THRESHOLDS;
   const busiest = Math.max(...members.map((member) => member.busy));
@@ -350,9 +267,11 @@ function proposeChange(
   rules: ScaleRules & { readonly mayAddProcessors: boolean },
 ): Change | undefined {
   const { lowSinceMs, shrink, step, trend } = state;
-  const { full, requests } = trend;
+  const { disks, requests } = trend;
   const count = countMachines(members);
-  const isFull = full > DISK_USAGE_THRESHOLDS.high && hasBeenHigh(trend, rules);
+  const isUrgent = isRunningOut(disks);
+  const full = isUrgent ? Math.min(1, disks.fullLater) : trend.full;
+  const isFull = isUrgent || (full > DISK_USAGE_THRESHOLDS.high && hasBeenHigh(trend, rules));
   if (isFull || (rules.mayAddProcessors && isOverloaded(trend, rules))) {
     if (!isFull && shrink !== undefined && hasShrunkTooFar(shrink, trend, { ...rules, count })) {
       return { nodes: Math.max(wanted, count + 1), shrink: { ...shrink, hasFailed: true } };
@@ -367,7 +286,7 @@ function proposeChange(
     const taken = demand > UTILIZATION_THRESHOLDS.goal ? measureStep(trend, count) : step;
     return { nodes: Math.max(wanted, grown), step: taken, shrink };
   }
-  const isLow = lowSinceMs !== undefined && nowMs - lowSinceMs >= rules.downAfterMs;
+  const isLow = lowSinceMs !== undefined && nowMs - lowSinceMs >= shrinkDelayMs(rules);
   if (!isLow || isKnownTooFew(state, count - 1)) return undefined;
   const next = { atMs: nowMs, nodes: count - 1, requests };
   return { nodes: Math.min(wanted, count - 1), step, shrink: next };
@@ -392,12 +311,6 @@ function hasShrunkTooFar(
   const { requests } = trend.overload ?? trend;
   const offered = requests + (trend.overload?.rejections ?? 0);
   return isRecent && count === shrink.nodes && offered <= SAME_LOAD_FACTOR * shrink.requests;
-}
-
-function isKnownTooFew({ shrink, trend }: CalmState, nodes: number): boolean {
-  if (!shrink?.hasFailed || nodes > shrink.nodes) return false;
-  const hasFallen = SAME_LOAD_FACTOR * trend.requests < shrink.requests;
-  return !hasFallen && trend.atMs - shrink.atMs < SHRINK_RETRY_MS;
 }
 
 function measureNodeRate(trend: Trend, count: number): number {
@@ -427,80 +340,4 @@ function checkStep(
   const share = 1 - RELIEF_MIN * (1 - step.nodes / count);
   const growth = step.requests === 0 ? 1 : requests / step.requests;
   return busy <= share * step.busy * growth ? undefined : { ...step, hasFailed: true };
-}
-
-function adviseOnStep(step: GrowthStep, { busy }: Trend, count: number): ScaleAdvice {
-  const loads = `${percent(step.busy)} before, ${percent(busy)} after`;
-  return {
-    name: 'cluster',
-    problem: `growing from ${step.nodes} to ${count} nodes did not lower their load (${loads})`,
-    remedy:
-      'autoscaling adds no more nodes for this load; look for nodes that share processors or ' +
-      'disks, for a low CPU limit, and for commands that involve every node, such as KEYS and ' +
-      'PUBLISH, or raise the minimum of the setting scale',
-  };
-}
-
-function adviseOnMaximum(maxNodes: number): ScaleAdvice {
-  return {
-    name: 'cluster',
-    problem: `the load needs more than the maximum of ${maxNodes} nodes`,
-    remedy: 'raise the maximum of the setting scale, or give the nodes more CPU or larger disks',
-  };
-}
-
-function describeLoad(trend: Trend, { requestsMax }: ScaleRules): string {
-  const { full, overload } = trend;
-  const { busy } = overload ?? trend;
-  const work =
-    requestsMax === undefined
-      ? `event loops are busy ${percent(busy)} of the time`
-      : `nodes handle ${percent(busy)} of their limit of ${requestsMax} requests per second`;
-  const isFull = full > DISK_USAGE_THRESHOLDS.high;
-  const load = isFull ? `data uses ${percent(full)} of the disk space` : work;
-  return overload === undefined ? load : `${load}, and requests are being rejected`;
-}
-
-/** Says why a calm cluster keeps its wanted count, in a clause that follows describeLoad(). */
-function explainInaction(state: CalmState, cluster: ScaledCluster, rules: ScaleRules): string {
-  const { lowSinceMs, step, trend } = state;
-  const { nowMs, wanted } = cluster;
-  const { minNodes, maxNodes } = limitsOf(cluster, rules);
-  const count = countMachines(cluster.members);
-  if (count < wanted) return `and only ${count} of ${wanted} nodes have joined`;
-  if (count > wanted) return 'and a node has yet to leave';
-  const cooldownMs = cooldownLeftMs(state, nowMs, rules);
-  const cooldown = `but it waits ${formatWait(cooldownMs)} more after its start or its last change`;
-  if (wanted > maxNodes) return cooldown;
-  const growthMs = timeUntilGrowth(trend, rules);
-  const isHigh = growthMs !== undefined;
-  const shrinkMs = lowSinceMs === undefined ? undefined : lowSinceMs + rules.downAfterMs - nowMs;
-  const leftMs = growthMs ?? shrinkMs;
-  if (leftMs === undefined) {
-    if (rejectsForProcessorTime(trend)) return 'but too few of them to add a node';
-    return trend.overload ? 'but not for lack of processor time' : NO_CHANGE;
-  }
-  if (isHigh && wanted >= maxNodes) return `but the maximum of ${maxNodes} nodes is reached`;
-  if (!isHigh && wanted <= rules.min) return `but the minimum of ${rules.min} nodes is reached`;
-  if (!isHigh && wanted <= minNodes) return `but the replicas need ${minNodes} nodes`;
-  if (!isHigh && isKnownTooFew(state, count - 1)) {
-    return `but this load has overloaded ${count - 1} nodes`;
-  }
-  if (cooldownMs > Math.max(0, leftMs)) return cooldown;
-  const action = isHigh ? 'grows' : 'shrinks';
-  if (leftMs > 0) return `and the cluster ${action} if that lasts ${formatWait(leftMs)} more`;
-  return step ? 'but it still checks its last step' : 'but more nodes would not help';
-}
-
-/** Returns undefined if the load is not high. */
-function timeUntilGrowth(trend: Trend, rules: ScaleRules): number | undefined {
-  const { atMs, highSinceMs, overload } = trend;
-  const times = highSinceMs === undefined ? [] : [highSinceMs + rules.upAfterMs - atMs];
-  if (overload && rejectionsNeedNodes(trend)) times.push(timeUntilLasting(overload, rules));
-  return times.length === 0 ? undefined : Math.min(...times);
-}
-
-function formatWait(ms: number): string {
-  const seconds = Math.ceil(ms / 1_000);
-  return seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
 }

@@ -19,11 +19,11 @@ import { readAuthorities, readTlsFile } from '../../base/host/network/tls-files.
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../../base/ids.ts';
 import { isFirstProcess } from '../../base/process-names.ts';
 import { OWN_RELEASE } from '../../base/release.ts';
+import { describeFileSystem } from '../../cluster/node/control/members/disk-survey.ts';
 import {
   findLeftMember,
   leftMemberError,
 } from '../../cluster/node/control/members/left-members.ts';
-import { describeFileSystem } from '../../cluster/node/control/members/disk-survey.ts';
 import type { TopologyReport } from '../../cluster/node/control/members/member-changes.ts';
 import { readIntactRecord } from '../../cluster/node/identity/cluster-identity.ts';
 import { findMove } from '../../cluster/node/identity/last-address.ts';

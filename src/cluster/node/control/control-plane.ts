@@ -77,7 +77,9 @@ export class ControlPlane {
       answerMs: requestMs,
       sendRequest: (member, request, budgetMs) => requestWithin(budgetMs)(member, request),
     });
-    const survey = new DiskSurvey({ map, engine, servers: dependencies.servers });
+    const bytesPerSecondMax = options.moveBytesPerSecond;
+    this.#transfers = new TransferSurvey({ ...dependencies, bytesPerSecondMax });
+    const survey = new DiskSurvey({ ...dependencies, engine, transfers: this.#transfers });
     const room = new RoomGuard({ map, clock, survey, bytesMax: dependencies.sizes.bytesMax });
     const controller = new Controller({
       map,
@@ -108,8 +110,6 @@ export class ControlPlane {
     const { hostName: host } = options;
     this.#addressUpdater =
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
-    const bytesPerSecondMax = options.moveBytesPerSecond;
-    this.#transfers = new TransferSurvey({ ...dependencies, bytesPerSecondMax });
     this.#moves = new MoveProgress(map, clock, this.#transfers);
     this.members = new MemberChanges({
       map,
@@ -134,6 +134,7 @@ export class ControlPlane {
         log,
         controller,
         exchange,
+        survey,
         room,
         options: scaling,
         outlook: this.partitionPolicy,

@@ -168,7 +168,10 @@ const SAMPLES = {
   'survey-disks': sample(
     SURVEY_DISKS,
     [[{ fromSlot: 0 as Slot, toSlot: 9 as Slot }], '60 [{"fromSlot":0,"toSlot":9}]'],
-    [{ node: 'n1', spanBytes: { 0: [7] } }, '{"node":"n1","spanBytes":{"0":[7]}}'],
+    [
+      { node: 'n1', moveBytesPerSecond: 5, spanBytes: { 0: [7] } },
+      '{"node":"n1","moveBytesPerSecond":5,"spanBytes":{"0":[7]}}',
+    ],
   ),
   'advise-order': sample(ADVICE_CALLS.order, [[0, keyspace], '34 00 c8'], [null, '']),
   'advise-leader': sample(ADVICE_CALLS.leader, [[0, keyspace], '35 00 c8'], [null, '']),

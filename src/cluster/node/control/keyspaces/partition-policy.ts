@@ -23,7 +23,8 @@ import {
   withPlannedChoice,
 } from '../../../topology/partitions.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
-import { GROWTH_MAX, type ScaleRules } from '../../../topology/scaling.ts';
+import type { ScaleRules } from '../../../topology/scale-state.ts';
+import { GROWTH_MAX } from '../../../topology/scaling.ts';
 import { findBetterMode } from '../../../topology/spreading-cost.ts';
 import type { PartitionChoice } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';

@@ -1,6 +1,7 @@
 // Asks the nodes how full their disks are, and how much data they have in the slots of a plan, for
-// room-guard.ts.
+// room-guard.ts and the autoscaler.
 
+import { KvorumError } from '../../../../base/errors.ts';
 import type { DiskSpace } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { machineOf } from '../../../../base/process-names.ts';
@@ -14,16 +15,24 @@ import type { NodeDisk } from '../../../topology/disk-room.ts';
 import { sumOf } from '../../../topology/load-trend.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
+import type { TransferSurvey } from './transfer-survey.ts';
 
 export const SURVEY_DISKS = new PeerCall('survey-disks', {
   request: json<readonly SlotSpan[]>(),
   response: json<DiskReport>(),
 });
 
+/** Each measurement reads a few blocks, so more spans than this are measured in groups. */
+const MEASUREMENTS_MAX = 64;
+/** How long the measurements of a node may take. */
+const MEASURING_MS_MAX = 4_000;
+
 export interface DiskReport {
   readonly node: string;
   /** Undefined if the operating system does not tell the size of the disk. */
   readonly disk?: NodeDisk | undefined;
+  /** The rate at which the node expects to receive slots. */
+  readonly moveBytesPerSecond: number;
   /** By keyspace number, the bytes in each span of the request. Empty keyspaces are left out. */
   readonly spanBytes: Readonly<Record<number, readonly number[] | undefined>>;
 }
@@ -32,6 +41,7 @@ interface SurveyDependencies {
   readonly map: ClusterMap;
   readonly engine: Engine;
   readonly servers: ServerLink;
+  readonly transfers: Pick<TransferSurvey, 'expectedBytesPerSecond'>;
 }
 
 export class DiskSurvey {
@@ -47,16 +57,17 @@ export class DiskSurvey {
     return this.#dependencies.map.hasRelease(DISK_SURVEY_RELEASE);
   }
 
-  /** Resolves with the reports of the nodes that respond, by their names. */
+  /** Resolves with the reports of the nodes that respond, by name. `spans` are consecutive. */
   async run(spans: readonly SlotSpan[] = []): Promise<Map<string, DiskReport>> {
     if (!this.isSupported) return new Map();
-    const responses = this.#dependencies.servers.broadcast(SURVEY_DISKS.encode(spans));
-    const reports = [this.#report(spans), ...((await responses) ?? [])];
+    const options = spans.length === 0 ? {} : { budgetMs: MEASURING_MS_MAX };
+    const responses = this.#dependencies.servers.broadcast(SURVEY_DISKS.encode(spans), options);
+    const reports = [await this.#report(spans), ...((await responses) ?? [])];
     return new Map(reports.map((report) => [report.node, report]));
   }
 
-  #report(spans: readonly SlotSpan[]): DiskReport {
-    const { engine, map } = this.#dependencies;
+  async #report(spans: readonly SlotSpan[]): Promise<DiskReport> {
+    const { engine, map, transfers } = this.#dependencies;
     const node = map.nameOf(map.self);
     const stats = engine.stats();
     const deadBytes = Math.round(stats.deadBytes);
@@ -67,22 +78,46 @@ export class DiskSurvey {
       liveBytes,
       deadBytes,
     };
-    return { node, disk, spanBytes: spans.length === 0 ? {} : this.#measure(spans, liveBytes) };
+    const spanBytes = spans.length === 0 ? {} : await this.#measure(spans);
+    return { node, disk, moveBytesPerSecond: transfers.expectedBytesPerSecond, spanBytes };
   }
 
-  #measure(spans: readonly SlotSpan[], liveBytes: number): DiskReport['spanBytes'] {
-    const { engine, map } = this.#dependencies;
-    const countKeys = (keyspace: KeyspaceNumber, within: readonly SlotSpan[]) => {
-      if (engine.digests(keyspace) === undefined) return 0;
-      return sumOf(within, (span) => engine.countIn({ keyspace, ...span }));
-    };
-    const all = SlotSet.ALL.spans();
-    const used = map.topology.configured.filter(({ number }) => countKeys(number, all) > 0);
-    const bytesPerKey = liveBytes / sumOf(used, ({ number }) => countKeys(number, all));
-    const sizes = used.map(({ number }) => {
-      return [number, spans.map((span) => Math.round(bytesPerKey * countKeys(number, [span])))];
-    });
-    return Object.fromEntries(sizes);
+  async #measure(spans: readonly SlotSpan[]): Promise<DiskReport['spanBytes']> {
+    const { map } = this.#dependencies;
+    const spanBytes: Record<number, number[]> = {};
+    for (const { number: keyspace } of map.topology.configured) {
+      if (this.#countKeys(keyspace, SlotSet.ALL.spans()) === 0) continue;
+      try {
+        spanBytes[keyspace] = await this.#measureKeyspace(keyspace, spans);
+      } catch (error) {
+        // The engine reports a damaged table, and the other replicas tell the sizes.
+        if (!(error instanceof KvorumError)) throw error;
+      }
+    }
+    return spanBytes;
+  }
+
+  /** The bytes of a group of spans are divided by their numbers of keys. */
+  async #measureKeyspace(keyspace: KeyspaceNumber, spans: readonly SlotSpan[]): Promise<number[]> {
+    const groupSize = Math.ceil(spans.length / MEASUREMENTS_MAX);
+    const sizes: number[] = [];
+    for (let first = 0; first < spans.length; first += groupSize) {
+      const group = spans.slice(first, first + groupSize);
+      const { fromSlot } = group[0] as SlotSpan;
+      const { toSlot } = group.at(-1) as SlotSpan;
+      const range = { keyspace, fromSlot, toSlot };
+      const counts = group.map((span) => this.#countKeys(keyspace, [span]));
+      const keys = sumOf(counts, (count) => count);
+      const bytes = keys === 0 ? 0 : await this.#dependencies.engine.transfers.measureBytes(range);
+      sizes.push(...counts.map((count) => Math.round((bytes * count) / Math.max(1, keys))));
+    }
+    return sizes;
+  }
+
+  #countKeys(keyspace: KeyspaceNumber, spans: readonly SlotSpan[]): number {
+    const { engine } = this.#dependencies;
+    if (engine.digests(keyspace) === undefined) return 0;
+    return sumOf(spans, (span) => engine.countIn({ keyspace, ...span }));
   }
 }
 

@@ -265,7 +265,8 @@ export class MemberChanges {
    * FOREIGN_DIRECTORY, NO_ANSWER, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
   async join(request: JoiningNode): Promise<ChangeOutcome> {
-    const { clusterId, clusterUuid, inNewPod, keyspaces, release, replace, storage, ...newcomer } = request;
+    const { clusterId, clusterUuid, inNewPod, keyspaces, release, replace, storage, ...newcomer } =
+      request;
     const { members, topology } = this.#map;
     if (clusterId !== undefined && clusterId !== topology.clusterId) {
       const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;

@@ -20,7 +20,7 @@ export interface Plan {
 
 export interface SurveyedPlan extends Plan {
   readonly spans: readonly SlotSpan[];
-  readonly reports: ReadonlyMap<string, DiskReport>;
+  readonly reports: ReadonlyMap<string, Omit<DiskReport, 'moveBytesPerSecond'>>;
 }
 
 /** Returns the spans of slots that have the same members in each layout of the two topologies. */

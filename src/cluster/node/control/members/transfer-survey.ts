@@ -6,6 +6,7 @@
 
 import { EMPTY, json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
+import { COPIED_BYTES_PER_SECOND } from '../../../topology/partition-decision.ts';
 import type { ServerLink } from '../../server-link.ts';
 import { SlotSizes, type SlotSizesDependencies, type SlotSizesReport } from './slot-sizes.ts';
 
@@ -65,6 +66,12 @@ export class TransferSurvey {
       await this.#sizes.refresh();
       return this.#describeSelf();
     });
+  }
+
+  /** The rate at which this node would receive the slots of a migration. */
+  get expectedBytesPerSecond(): number {
+    const { bytesPerSecondMax = Number.POSITIVE_INFINITY } = this.#dependencies;
+    return Math.min(this.#measuredBytesPerSecond ?? COPIED_BYTES_PER_SECOND, bytesPerSecondMax);
   }
 
   /** Measures the rate. Call it regularly. */

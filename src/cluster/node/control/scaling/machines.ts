@@ -6,9 +6,9 @@
 //   fewer        a member leaves gracefully, and only then may its machine stop
 
 import { isFirstProcess, machineOf } from '../../../../base/process-names.ts';
-import type { ScaleRules } from '../../../topology/scaling.ts';
+import type { ScaleRules } from '../../../topology/scale-state.ts';
 
-export { DEFAULT_SCALE_DELAYS } from '../../../topology/scaling.ts';
+export { DEFAULT_SCALE_DELAYS } from '../../../topology/scale-state.ts';
 
 /** The autoscaling configuration of a cluster. */
 export interface ScalingOptions {

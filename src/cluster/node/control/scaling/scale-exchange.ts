@@ -10,7 +10,7 @@ import type {
   SlotTraffic,
 } from '../../../../dynamo/replication/load/slot-traffic.ts';
 import type { ScaleAdvice } from '../../../topology/bottlenecks.ts';
-import type { ScaleState } from '../../../topology/scaling.ts';
+import type { ScaleState } from '../../../topology/scale-state.ts';
 import type { ServerLink } from '../../server-link.ts';
 
 export const EXCHANGE_SCALING = new PeerCall('exchange-scaling', {

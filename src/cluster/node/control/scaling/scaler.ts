@@ -10,13 +10,9 @@ import { messageOf } from '../../../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
 import { isFirstProcess } from '../../../../base/process-names.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
-import {
-  decideScale,
-  NO_CHANGE,
-  nodesNeeded,
-  type ScaleDecision,
-  type ScaleState,
-} from '../../../topology/scaling.ts';
+import { NO_CHANGE } from '../../../topology/scale-explanation.ts';
+import type { ScaleState } from '../../../topology/scale-state.ts';
+import { decideScale, nodesNeeded, type ScaleDecision } from '../../../topology/scaling.ts';
 import { withSurplusMemberLeaving, withWantedNodeCount } from '../../../topology/steps.ts';
 import type { ClusterMember } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
@@ -24,7 +20,9 @@ import type { HealthCondition } from '../../conditions/condition.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { withNextPlan } from '../members/change-preview.ts';
 import { refuseCopyLoss } from '../members/copy-guard.ts';
+import type { DiskSurvey } from '../members/disk-survey.ts';
 import type { RoomGuard } from '../members/room-guard.ts';
+import { estimateMoveMs, withReportedDisk } from './disk-loads.ts';
 import { findHotspot, holdsUnpartitioned, type KeyspaceOutlook } from './hotspot.ts';
 import { machineTarget, type ScalingOptions } from './machines.ts';
 import type { ScaleExchange, ScaleSummary } from './scale-exchange.ts';
@@ -39,6 +37,7 @@ interface ScalerDependencies {
   readonly log: Log;
   readonly controller: Controller;
   readonly exchange: ScaleExchange;
+  readonly survey: DiskSurvey;
   readonly room: RoomGuard;
   readonly options: ScalingOptions;
   readonly outlook: KeyspaceOutlook;
@@ -114,8 +113,11 @@ export class Scaler {
   }
 
   async #decide(): Promise<void> {
-    const { clock, exchange, log, map, options, controller, outlook } = this.#dependencies;
-    const { traffic, kvorumClientRates } = await exchange.run();
+    const { clock, exchange, log, map, options, controller, outlook, survey } = this.#dependencies;
+    const [{ traffic, kvorumClientRates }, disks] = await Promise.all([
+      exchange.run(),
+      survey.run(),
+    ]);
     if (this.#isClosed || !controller.isController) return;
     const nowMs = clock.monotonicMs();
     const { members, topology } = map;
@@ -129,12 +131,15 @@ export class Scaler {
         hotspot: findHotspot(topology, traffic, outlook),
         kvorumClientRates,
         lacksLeaders: outlook.lacksLeaders(),
-        members: processes.map((member) => ({
-          name: members[member]?.name ?? '',
-          isAlive: map.isAlive(member),
-          holdsUnpartitioned: holdsUnpartitioned(topology, member, outlook),
-          load: readLoad(map, member),
-        })),
+        members: processes
+          .map((member) => ({
+            name: members[member]?.name ?? '',
+            isAlive: map.isAlive(member),
+            holdsUnpartitioned: holdsUnpartitioned(topology, member, outlook),
+            load: readLoad(map, member),
+          }))
+          .map((member) => withReportedDisk(member, disks)),
+        moveMs: estimateMoveMs(disks),
         wanted,
         needed: nodesNeeded(
           staying.map((member) => members[member] as ClusterMember),

@@ -20,11 +20,15 @@ const STORAGE = {
 const NO_ROOM = { code: 'CONFIRMATION_REQUIRED', message: /^the disk of n\d lacks \d/ };
 const STAYS = { isLost: false };
 
+/** Tables cannot compress these values. */
+function createValue(number: number, outputLength = VALUE_BYTES): Buffer {
+  return createHash('shake256', { outputLength }).update(`${number}`).digest();
+}
+
 async function startFilled(size: number, options: RedisClusterOptions = {}) {
   const scenario = await KeyspaceScenario.start(size, { storage: STORAGE, ...options });
   for (let number = 0; number < KEYS; number++) {
-    const value = createHash('shake256', { outputLength: VALUE_BYTES }).update(`${number}`);
-    equal(await scenario.send('n1', 'SET', `key:${number}`, value.digest()), 'OK');
+    equal(await scenario.send('n1', 'SET', `key:${number}`, createValue(number)), 'OK');
   }
   await scenario.world.runFor(5_000);
   return scenario;
@@ -70,18 +74,37 @@ test('a plan foretells the disks, and a leave that just fits ends', async () => 
   const scenario = await startFilled(4);
   const { world } = scenario;
   const { members } = scenario.node();
-  await leaveFree(scenario, 0.4);
+  await leaveFree(scenario, 0.35);
   const { disks, shortages } = await world.settle(members.preview({ remove: 'n4' }));
   deepEqual(shortages, []);
   for (const { changeBytes, node } of disks) {
     const keys = scenario.copiesOf(0)[scenario.cluster.names.indexOf(node)]!;
     const ratio = changeBytes / VALUE_BYTES / (node === 'n4' ? -keys : KEYS - keys);
-    ok(ratio > 0.95 && ratio < 1.2, `${node} changes by ${ratio} times the true size`);
+    ok(ratio > 0.95 && ratio < 1.1, `${node} changes by ${ratio} times the true size`);
   }
   equal(disks.length, 4);
   await world.settle(members.leave('n4', STAYS));
   await scenario.until(() => members.report().members.some(({ state }) => state === 'gone'));
   equal(await scenario.send('n1', 'SET', 'afterwards', '1'), 'OK');
+});
+
+test('a plan knows where the large values of one hash tag go', async () => {
+  const scenario = await KeyspaceScenario.start(4, { storage: STORAGE });
+  for (let number = 0; number < 20; number++) {
+    await scenario.sendIn('2', 'n1', 'SET', `{tag}:${number}`, createValue(number, 50_000));
+  }
+  for (let number = 0; number < 200; number++) await scenario.send('n1', 'SET', `${number}`, '1');
+  await scenario.world.runFor(5_000);
+  const copies = scenario.copiesOf(2);
+  const [holder, spare] = [20, 0].map((keys) => scenario.cluster.names[copies.indexOf(keys)]!);
+  const { disks } = await scenario.world.settle(
+    scenario.node().members.preview({ remove: holder! }),
+  );
+  const gaining = disks.filter(({ changeBytes }) => changeBytes > 100_000);
+  deepEqual(
+    gaining.map(({ changeBytes, node }) => [node, Math.round(changeBytes / 200_000)]),
+    [[spare, 5]],
+  );
 });
 
 test('spreading is refused if a node without the keyspace has no room', async () => {

@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../../src/cluster/node/node.ts';
-import { DEFAULT_SCALE_DELAYS } from '../../../../../../src/cluster/topology/scaling.ts';
+import { DEFAULT_SCALE_DELAYS } from '../../../../../../src/cluster/topology/scale-state.ts';
 import { seedsFrom } from '../../../../../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../../../../../cluster/cluster.ts';
 import { SimMachines } from '../../../../../cluster/sim-machines.ts';
