@@ -1,6 +1,7 @@
 // A real node as the store of a command test: a cluster of one on a simulated machine, so it needs
 // no files and no ports. The node starts with the first request. Virtual time runs only while a
-// request is in flight, and the wall clock stands still unless the test moves it.
+// request is in flight. The wall clock stands still unless the test moves it, and cluster time
+// advances with both.
 
 import { SimCluster } from '../../../sim/cluster/cluster.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
