@@ -28,6 +28,9 @@ export const MOVED_MAJORITY_RELEASE = 6;
 /** The first release that sends tables from a full disk (replication/transfer/table-sender.ts). */
 export const FULL_SENDERS_RELEASE = 6;
 
+/** The first release that counts large values in their own range (transfer/table-share.ts). */
+export const RANGE_BYTES_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

@@ -6,9 +6,11 @@
 
 import { KvorumError } from '../../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
+import { RANGE_BYTES_RELEASE } from '../../../../base/release.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import type { ReplicationContext } from '../../../../dynamo/replication/replica/context.ts';
+import type { TableProgress } from '../../../../dynamo/replication/transfer/slot-transfer.ts';
 import type { EngineStats } from '../../../../parts/storage/engine.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { ARRIVED } from '../../../topology/topology.ts';
@@ -61,6 +63,7 @@ const WAIT_MS = 400;
 /** A measurement is reported for this time after its rest. */
 const VALID_MS = 5_000;
 const NO_SLOTS: StoredSlots = { slots: 0, bytes: 0 };
+const NOTHING_SURVEYED: TableProgress = { surveyed: new Map(), bytesLeft: 0, bytesArrived: 0 };
 
 export class SlotSizes {
   readonly #dependencies: SlotSizesDependencies;
@@ -95,7 +98,9 @@ export class SlotSizes {
     const { context, map, readTransfer } = this.#dependencies;
     const { topology } = map;
     const fromMs = context.clock.monotonicMs();
-    const { bytesArrived, bytesLeft, surveyed } = readTransfer();
+    // The figures of a sender of an earlier release may miss nearly all of its large values.
+    const transfer = map.hasRelease(RANGE_BYTES_RELEASE) ? readTransfer() : NOTHING_SURVEYED;
+    const { bytesArrived, bytesLeft, surveyed } = transfer;
     const keyspaces: Record<number, KeyspaceReport> = {};
     try {
       for (const keyspace of topology.configured) {
