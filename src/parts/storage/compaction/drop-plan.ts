@@ -18,6 +18,7 @@ import { type DeadBytes, estimateNeededBytes } from './reclaim-plan.ts';
 import {
   type CompactionStep,
   findUsers,
+  liveBytesOf,
   type MovableFile,
   takeEmptiest,
   type ValueFileInfo,
@@ -95,10 +96,22 @@ export function chooseBatch(
 ): MovableFile[] {
   const users = findUsers(sound, files);
   const preferredBytes = MOVED_PER_TABLE_BYTE * bytesOf(users);
-  const largestTableBytes = users.reduce((most, { bytes }) => Math.max(most, bytes), 0);
-  const fitting = files.filter(({ liveBytes }) => liveBytes + largestTableBytes <= roomBytes);
-  // Half of the room is left to the tables and to other compactions.
-  return takeEmptiest(fitting, Math.min(preferredBytes, roomBytes / 2));
+  const valueRoomBytes = roomBytes - findLargestBytes(users);
+  const fitting = files.filter(({ liveBytes }) => liveBytes <= valueRoomBytes);
+  // At least half of the room is left to the tables and to other compactions.
+  return takeEmptiest(fitting, Math.min(preferredBytes, valueRoomBytes, roomBytes / 2));
+}
+
+/** Returns the free space with which every step of the batch fits. */
+export function estimateBatchBytes(
+  sound: readonly TableInfo[],
+  batch: readonly MovableFile[],
+): number {
+  return liveBytesOf(batch) + findLargestBytes(findUsers(sound, batch));
+}
+
+function findLargestBytes(tables: readonly TableInfo[]): number {
+  return tables.reduce((most, { bytes }) => Math.max(most, bytes), 0);
 }
 
 /**

@@ -56,13 +56,21 @@ class Store {
     this.engine = await this.server.restart(OPTIONS);
   }
 
+  putsIn(fromShare: number, toShare: number): Put[] {
+    return this.#puts.filter(({ slot }) => {
+      return slot >= fromShare * SLOT_COUNT && slot < toShare * SLOT_COUNT;
+    });
+  }
+
+  async write(puts: readonly Put[]): Promise<void> {
+    this.#puts.push(...puts);
+    await this.server.settle(this.engine.write(puts).durable);
+  }
+
   /** Gives up the used slots in a part of the ring, and returns their share of the data. */
   async giveUp(fromShare: number, toShare: number): Promise<number> {
-    const isReleased = ({ slot }: Put) => {
-      return slot >= fromShare * SLOT_COUNT && slot < toShare * SLOT_COUNT;
-    };
-    const released = this.#puts.filter(isReleased);
-    this.#puts = this.#puts.filter((put) => !isReleased(put));
+    const released = this.putsIn(fromShare, toShare);
+    this.#puts = this.#puts.filter((put) => !released.includes(put));
     const slots = [...new Set(released.map(({ slot }) => slot))];
     const ranges = slots.map(
       (slot): SlotRange => ({ ...EVERYTHING, fromSlot: slot, toSlot: slot }),
@@ -194,6 +202,29 @@ test('a snapshot that keeps the replaced files does not let rewrites fill the di
   snapshot.release();
   await store.runFor(10_000);
   await store.expectFreed((1 - share) * before);
+});
+
+test('slots that return while their files are rewritten have only their new values', async () => {
+  for (const compactions of [0, 1, 3, 8]) {
+    const store = await Store.filled(SHAPES['mixed values']);
+    const before = store.fileBytes;
+    const started = store.engine.stats().compactions;
+    const released = store.putsIn(0.3, 0.55);
+    await store.giveUp(0.3, 0.55);
+    await store.server.world.runUntil(() => {
+      const stats = store.engine.stats();
+      return stats.compactions >= started + compactions && stats.compactionsRunning > 0;
+    }, 20_000);
+    equal(store.engine.stats().compactionsRunning, 1);
+    const [returned, gone] = [released.slice(0, 100), released.slice(100)];
+    await store.write(returned.map((put) => ({ ...put, value: Buffer.from(put.value).reverse() })));
+    if (compactions % 2 === 1) await store.restart();
+    await store.runFor(40_000);
+    await store.expectFreed(0.85 * before);
+    for (const put of gone) {
+      equal(await store.server.settle(Promise.resolve(store.engine.get(put))), undefined);
+    }
+  }
 });
 
 test('small tables are freed with less room than any other compaction may use', async () => {

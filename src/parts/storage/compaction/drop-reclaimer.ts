@@ -9,16 +9,12 @@ import type { DeadBytesEstimator } from './dead-bytes.ts';
 import {
   chooseBatch,
   type DropLimits,
+  estimateBatchBytes,
   findDroppedFiles,
   planDroppedTable,
   planEvacuation,
 } from './drop-plan.ts';
-import {
-  type CompactionStep,
-  findMovableFiles,
-  liveBytesOf,
-  type ValueFileInfo,
-} from './relocation.ts';
+import { type CompactionStep, findMovableFiles, type ValueFileInfo } from './relocation.ts';
 
 export interface DropReclaimerDependencies {
   readonly tables: TableStore;
@@ -116,7 +112,7 @@ export class DropReclaimer {
     const files = findMovableFiles(sound, suspects, due);
     const { roomBytes } = this.#limits;
     let batch = files.filter(({ number }) => this.#batch.has(number));
-    if (batch.length === 0 || liveBytesOf(batch) > roomBytes) {
+    if (batch.length === 0 || estimateBatchBytes(sound, batch) > roomBytes) {
       batch = chooseBatch(sound, files, roomBytes);
       this.#batch = new Set(batch.map(({ number }) => number));
     }
