@@ -40,10 +40,18 @@ test('a manifest of format 4 lists tables of earlier formats, and no value files
   equal(drops.length, 1);
 });
 
-test('a manifest of format 5 has the sizes of value files, and no dropped values', () => {
+test('a manifest of format 5 has the sizes of value files', () => {
   const hex =
     '4b564d460000000505020201010002c30103010400000761040000076301030102018980010005ac020102a5' +
     '8001010000003fff04808080808020010002070201010100010900000102ffffffff2159e14c';
   const { droppedValueBytes, valueFileSizes } = decodeManifest(Buffer.from(hex, 'hex'));
   deepEqual([valueFileSizes, droppedValueBytes], [new Map([[2, 16_421]]), new Map()]);
+});
+
+test('in a manifest of format 5, the bytes that no table refers to count as dropped', () => {
+  // The value file is 128 bytes larger than its footer and its only live value.
+  const hex =
+    '4b564d460000000505020201010002c30103010400000761040000076301030102018980010005ac020102a5' +
+    '8101010000003fff04808080808020010002070201010100010900000102ffffffff05dbb07a';
+  deepEqual(decodeManifest(Buffer.from(hex, 'hex')).droppedValueBytes, new Map([[2, 128]]));
 });

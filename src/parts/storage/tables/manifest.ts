@@ -38,7 +38,7 @@ import { type SealedSummary, Summary } from '../slot-summary.ts';
 import { readFacts, writeFacts } from '../sstable/sstable-format.ts';
 import { hasEarlierFormat, type TableInfo } from '../table-entry.ts';
 import { FOOTER_BYTES } from '../values/value-file.ts';
-import { decodeUses, encodeUses } from '../values/value-pointer.ts';
+import { decodeUses, encodeUses, sumBytesByFile } from '../values/value-pointer.ts';
 
 export const MANIFEST_NAME = 'manifest';
 const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 6, earlierFormats: [4, 5] };
@@ -172,12 +172,15 @@ function decodeBody(reader: ByteReader, format: number): Manifest {
   }
   const valueFileSizes = new Map<number, number>();
   const droppedValueBytes = new Map<number, number>();
+  // Format 5 does not say why a value is unused, so all unused bytes count as dropped.
+  const usedBytes = sumBytesByFile(format === 5 ? tables.flatMap(({ info }) => info.values) : []);
   for (let left = format >= 5 ? reader.varint() : 0; left > 0; left--) {
     const number = reader.varint();
     const bytes = reader.varint();
     if (bytes < FOOTER_BYTES) throw badBytes(`value file ${number} has an invalid size`);
     valueFileSizes.set(number, bytes);
-    const droppedBytes = format >= 6 ? reader.varint() : 0;
+    const droppedBytes =
+      format === 5 ? bytes - FOOTER_BYTES - (usedBytes.get(number) ?? 0) : reader.varint();
     if (droppedBytes > 0) droppedValueBytes.set(number, droppedBytes);
   }
   const drops: Drop[] = [];
