@@ -24,8 +24,8 @@ const DATA_MIB = 110;
 const VALUE_BYTES = 16 * 1024;
 const KEYS = (DATA_MIB * MIB) / VALUE_BYTES;
 const KEYS_PER_BATCH = 8;
-/** The load rises from 0.8 to 1.6 MiB a second. */
-const FIRST_PAUSE_MS = 156;
+/** The load rises from 0.4 to 0.8 MiB a second. */
+const FIRST_PAUSE_MS = 312;
 
 function createValue(number: number): Buffer {
   return createHash('shake256', { outputLength: VALUE_BYTES }).update(`${number}`).digest();
@@ -41,7 +41,7 @@ test('three nodes become five before their disks are full', PREREQUISITES, async
     const { nodes } = (await json(request)) as { nodes: number };
     while (3 + joins.length < nodes) {
       const flags = ['--data', `${disks[3 + joins.length]}/data`];
-      joins.push(Promise.all(joins).then(() => cluster.join(0, ...flags)));
+      joins.push(cluster.join(0, ...flags));
     }
     response.end();
   }).listen(0, '127.0.0.1');

@@ -3,8 +3,12 @@
 import type { DiskSpace } from '../../base/host/host.ts';
 import type { Demand } from '../../dynamo/replication/load/client-weight.ts';
 import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
+import { diskUsageFraction } from '../topology/load-trend.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { LoadFigures } from './gossip-agent.ts';
+
+/** Above this usage of a disk, a slow migration would harm clients more than a fast migration. */
+const NEARLY_FULL = 0.8;
 
 /** `outcomes` counts the finished requests of clients, and `hints` the deliverable hints. */
 export function collectLoadFigures(
@@ -32,12 +36,14 @@ export function describeDemand(
   { admission, engine }: Pick<ReplicationContext, 'admission' | 'engine'>,
 ): Demand {
   const live = map.present.filter((member) => map.isAlive(member));
-  const rates = live.map((member) => map.gossip.heartbeat(member).load.requestsPerSecond);
+  const loads = live.map((member) => map.gossip.heartbeat(member).load);
+  const rates = loads.map(({ requestsPerSecond }) => requestsPerSecond);
+  const isUrgent = map.isMigrating && loads.some((load) => diskUsageFraction([load]) > NEARLY_FULL);
   const isGathering = map.keyspaces.some(({ number }) => map.isGatheringForClients(number));
   return {
     requestsPerSecond: Math.max(0, ...rates),
     isRejecting: admission.isRejecting,
-    needsBackgroundWork: isGathering || engine.condition().state === 'disk-full',
+    needsBackgroundWork: isGathering || isUrgent || engine.condition().state === 'disk-full',
   };
 }
 

@@ -44,7 +44,7 @@ interface Timing {
 /** The length of a period in units of `upAfterMs`, and its minimum, which covers a few samples. */
 const PERIOD = { factor: 1 / 4, minMs: 3_000 };
 /** A machine is expected to start within `upAfterMs`, but no sooner than this. */
-const START_MS_MIN = 30_000;
+const START_MS_MIN = 60_000;
 /** Busy nodes move their slots more slowly, and the load may still rise. */
 const LEAD_FACTOR = 2;
 /**
