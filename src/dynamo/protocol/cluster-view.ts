@@ -300,11 +300,6 @@ export interface PeerCall {
   readonly slowAfterMs?: number;
   readonly onSlow?: () => void;
   /**
-   * Whether to keep waiting if the connection breaks, in which case onSlow is called. A live member
-   * may still execute the request, and it sends its response on its own connection.
-   */
-  readonly waitsForDeadline?: boolean;
-  /**
    * Whether the request is sent before the end of the event-loop tick, along with everything queued
    * for the same member.
    */
@@ -335,10 +330,7 @@ export interface Peers extends RequestSender {
   requestThrough(members: readonly MemberIndex[], call: RelayableCall): void;
 }
 
-export type CallOptions = Pick<
-  PeerCall,
-  'endsOnSilence' | 'onOpen' | 'onSlow' | 'onUnanswered' | 'waitsForDeadline'
->;
+export type CallOptions = Pick<PeerCall, 'endsOnSilence' | 'onOpen' | 'onUnanswered'>;
 
 /** Sends a request to one member and resolves with its response. Never rejects. */
 export function callPeer(

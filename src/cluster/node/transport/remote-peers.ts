@@ -438,9 +438,7 @@ export class RemotePeers implements Peers, Receiver {
   #giveUpRequestsTo(member: MemberIndex): void {
     for (const open of this.#pendingRequests.list()) {
       if (open.relay?.delegate === member) this.#resendWithoutRelay(open);
-      if (!open.call.waitsForDeadline)
-        this.#settle(open.id, member, { kind: 'lost', wasSent: true });
-      else if (isWaitingFor(open, member)) open.slowMs = 0;
+      this.#settle(open.id, member, { kind: 'lost', wasSent: true });
     }
   }
 

@@ -153,21 +153,7 @@ export class Forwarding {
     if (isHeld) return this.#hold(member, waiter, build);
     const budgetMs = longestMs + GRACE_MS;
     const onUnanswered = () => this.#warnMembers(group, member);
-    const { isLinearizable } = context.view.keyspace(keyspace);
-    if (!isLinearizable || !sent.some(({ proposal }) => proposal.mayHaveWritten)) {
-      return clocks.forward(member, build, budgetMs, { endsOnSilence: true, onUnanswered });
-    }
-    // If the connection breaks, these writes must wait for a later term anyway, and a live leader
-    // replies before that.
-    const proposals = sent.map(({ proposal }) => proposal);
-    let giveUp: (() => void) | undefined;
-    return clocks.forward(member, build, budgetMs, {
-      endsOnSilence: true,
-      onUnanswered,
-      waitsForDeadline: true,
-      onOpen: (end) => (giveUp = end),
-      onSlow: () => void this.#outlast(group, termMax, proposals).then(giveUp),
-    });
+    return clocks.forward(member, build, budgetMs, { endsOnSilence: true, onUnanswered });
   }
 
   /**

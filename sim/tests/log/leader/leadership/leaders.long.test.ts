@@ -85,6 +85,10 @@ test("a forwarded write still gets the leader's reply after a connection reset",
   world.network.reset(next, leader);
   equal((await world.settle(write)).kind, 'ok');
   equal((await world.settle(transaction)).kind, 'executed');
+  deepEqual(
+    [leader, next, last].map((name) => node(name).metrics().log.electionsWon),
+    [1, 0, 0],
+  );
   await world.settle(cluster.closeAll());
 });
 
