@@ -64,9 +64,7 @@ export class ArrivalWatch {
       const passed = cluster.topologyHistory.between(epoch, latest);
       if (!passed.some((each) => hasSlots(each, node))) continue;
       for (const name of names) {
-        // A cancellation may return to the previous stage, which is adjacent too.
-        const stages = new Set(passed.map((each) => describeStage(each, name)));
-        if (stages.size <= 2) continue;
+        if (isWithinOneStep(passed, name)) continue;
         const what = `${name} in epochs ${epoch} and ${latest}`;
         history.violations.push(`two steps apart: running nodes route ${what}`);
         return;
@@ -97,6 +95,23 @@ export class ArrivalWatch {
       );
     }
   }
+}
+
+/**
+ * Whether the key's slot takes at most one step in these consecutive topologies. A cancellation
+ * waits for no node, so it may add a second step, but only back to the first stage.
+ */
+function isWithinOneStep(topologies: readonly PlacedTopology[], name: string): boolean {
+  const stages = topologies.map((each) => describeStage(each, name));
+  const steps = topologies.slice(1).filter((next, at) => {
+    return stages[at + 1] !== stages[at] && !isCancellation(topologies[at] as PlacedTopology, next);
+  });
+  return steps.length <= 1 && new Set(stages).size <= 2;
+}
+
+function isCancellation(before: PlacedTopology, after: PlacedTopology): boolean {
+  const { moving } = after.placement;
+  return before.placement.moving?.isOriginal === true && moving !== undefined && !moving.isOriginal;
 }
 
 function hasSlots({ members, slotHolders }: PlacedTopology, node: string): boolean {
