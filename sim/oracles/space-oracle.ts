@@ -11,7 +11,8 @@
 import { assert } from '../../src/base/assert.ts';
 import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
 import { finalPlacement } from '../../src/cluster/topology/steps.ts';
-import { moveReserveBytes } from '../../src/dynamo/replication/replica/recovery/move-reserve.ts';
+import type { Placement } from '../../src/cluster/topology/topology.ts';
+import { moveReserveBytes, urgentReserveBytes } from '../../src/dynamo/protocol/move-reserve.ts';
 import { type DiskScenario, RESERVE_BYTES } from '../scenarios/test-disk-scenario.ts';
 import { replicasOf } from './topology-history.ts';
 
@@ -70,13 +71,19 @@ function fitsNewLayout(scenario: DiskScenario, overheadFactor: number): boolean 
   const { cluster } = scenario;
   const { topology } = cluster;
   assert(scenario.isMoving, 'a migration has been planned');
-  const placement = finalPlacement(topology);
-  const final = new PlacedTopology({ ...topology, keyspaces: topology.local, placement });
+  const place = (placement: Placement) => {
+    return new PlacedTopology({ ...topology, keyspaces: topology.local, placement });
+  };
+  const { moving, ...earlier } = topology.placement;
+  const initial = place(earlier);
+  const final = place(finalPlacement(topology));
   return cluster.names.every((name) => {
     const { capacityBytes, foreignBytes } = cluster.machineOf(name).directory;
     const bytes = scenario.countLiveBytes(name, (key) => replicasOf(final, key));
-    const roomBytes = capacityBytes - foreignBytes - moveReserveBytes(RESERVE_BYTES);
-    return bytes * overheadFactor <= roomBytes;
+    const isShrinking = bytes < scenario.countLiveBytes(name, (key) => replicasOf(initial, key));
+    const reserveOf = isShrinking ? urgentReserveBytes : moveReserveBytes;
+    const dataBytes = bytes * overheadFactor;
+    return dataBytes + reserveOf(RESERVE_BYTES, dataBytes) <= capacityBytes - foreignBytes;
   });
 }
 

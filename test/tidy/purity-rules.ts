@@ -26,6 +26,7 @@ const PURE: readonly string[] = [
   'src/dynamo/merge/merge-function.ts',
   'src/dynamo/merge/module-function.ts',
   'src/dynamo/merge/built-in-functions.ts',
+  'src/dynamo/protocol/move-reserve.ts',
   'src/cluster/node/explanation.ts',
   'src/cluster/node/transport/pending-requests.ts',
   'src/cluster/node/served-requests.ts',

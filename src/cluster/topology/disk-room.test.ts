@@ -13,7 +13,7 @@ function nodeWith(
   disk: Partial<NodeDisk> = {},
 ): DataChange {
   const space = { id: node, totalBytes: 1_000 * MB, freeBytes: (1_000 - usedMb) * MB };
-  const data = { reservedBytes: 100 * MB, liveBytes: usedMb * MB, deadBytes: 0 };
+  const data = { reservedBytes: 50 * MB, liveBytes: usedMb * MB, deadBytes: 0 };
   return { node, ...UNCHANGED, disk: { ...space, ...data, ...disk }, ...change };
 }
 
@@ -29,6 +29,15 @@ test('a disk needs room for its gain, a twentieth more, and the reserve', () => 
   deepEqual(shortages, [
     'the disk of n2 lacks 10 MB (the move needs 210 MB and a reserve of 100 MB, but finds 300 MB)',
   ]);
+});
+
+test('little data needs little more than the reserve, on a disk that other files fill', () => {
+  const gain = { gainedBytes: 4 * MB };
+  const small = { liveBytes: 4 * MB };
+  equal(listMissingMb(nodeWith('n1', 940, gain, small))[0], 0);
+  match(forecastRoom([nodeWith('n1', 945, gain, small)]).shortages.join(), /a reserve of 52 MB/);
+  const halfReserved = { ...small, reservedBytes: 500 * MB };
+  equal(listMissingMb(nodeWith('n1', 4, gain, halfReserved))[0], 0);
 });
 
 test('dead bytes count as free, and what a running migration brings as used', () => {

@@ -3,10 +3,11 @@
 //   free + dead  ≥  what the disk gains  +  a margin for the estimate  +  the reserve of moves
 //
 // Nodes on one file system share its free space, so their changes are added up. A disk that ends
-// with less data always has room: it can give up slots before it takes any.
+// with less data is never refused, because it can give up slots before it takes any.
 
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
+import { moveReserveBytes } from '../../dynamo/protocol/move-reserve.ts';
 import { sumOf } from './load-trend.ts';
 
 /** The file system of a node, and the node's own data on it. */
@@ -15,7 +16,7 @@ export interface NodeDisk {
   readonly id: string;
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** The free space that moves must leave for the writes of clients (recovery/move-reserve.ts). */
+  /** The free space below which the node refuses writes. Moves leave more (move-reserve.ts). */
   readonly reservedBytes: number;
   readonly liveBytes: number;
   /** Data that is deleted, replaced or given away, and whose space the node can free. */
@@ -84,7 +85,11 @@ function forecastFileSystem(sharers: readonly KnownChange[]) {
   const totalBytes = Math.max(...sharers.map(({ disk }) => disk.totalBytes));
   const freeBytes = Math.min(...sharers.map(({ disk }) => disk.freeBytes));
   const deadBytes = sumOf(sharers, ({ disk }) => disk.deadBytes);
-  const reserveBytes = Math.max(...sharers.map(({ disk }) => disk.reservedBytes));
+  const dataBytes = sumOf(sharers, ({ disk, gainedBytes, pendingBytes }) => {
+    return disk.liveBytes + disk.deadBytes + Math.max(0, pendingBytes) + gainedBytes;
+  });
+  const reservedBytes = Math.max(...sharers.map(({ disk }) => disk.reservedBytes));
+  const reserveBytes = moveReserveBytes(reservedBytes, dataBytes);
   const availableBytes = freeBytes + deadBytes - sumOf(sharers, (each) => each.pendingBytes);
   const neededBytes = computeNeededBytes({
     gainedBytes: sumOf(sharers, (each) => each.gainedBytes),

@@ -70,7 +70,7 @@ export const JoinDiskQuery = {
   diskId: optional(text('Identifies the file system of the data directory.')),
   totalBytes: optional(Type.Integer({ minimum: 0 })),
   freeBytes: optional(Type.Integer({ minimum: 0 })),
-  reservedBytes: optional(Type.Integer({ minimum: 0, description: 'What moves must leave free.' })),
+  reservedBytes: optional(Type.Integer({ minimum: 0, description: 'The reserve of the disk.' })),
   processes: optional(Type.Integer({ minimum: 1, maximum: 64 })),
 };
 

@@ -37,7 +37,7 @@ export function testContext(
     ...context,
     stalls: new WriteStalls(context),
     primarySwitch: new PrimarySwitch(context),
-    transferRoom: new TransferRoom(context),
+    transferRoom: new TransferRoom(context, () => false),
   };
 }
 

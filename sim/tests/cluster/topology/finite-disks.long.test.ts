@@ -81,6 +81,25 @@ test('a new node cures six full disks', async () => {
   equal(scenario.isMoving, false);
 });
 
+test('little data moves to a disk with less than twice its reserve free', async () => {
+  const scenario = await DiskScenario.begin();
+  await scenario.fillTo(0.01);
+  leaveFree(scenario, 'n4', 1.9 * RESERVE_BYTES);
+  await join(scenario, 'n4');
+  const { violations, fits } = await watchMove(scenario);
+  deepEqual({ violations, fits }, { violations: [], fits: true });
+});
+
+test('a join ends although the old nodes that gain slots stay short of space', async () => {
+  const scenario = await DiskScenario.begin({ nodes: 4 });
+  await scenario.fillTo(0.25);
+  for (const name of scenario.cluster.names) leaveFree(scenario, name, 0.7 * RESERVE_BYTES);
+  await scenario.world.runFor(3_000);
+  await join(scenario, 'n5');
+  deepEqual((await watchMove(scenario)).violations, []);
+  equal(scenario.isMoving, false);
+});
+
 for (const kind of ['small values', 'collections'] as const) {
   test(`disks without room for deletes hand over their ${kind}`, async () => {
     const scenario = await DiskScenario.begin({ kind });
@@ -174,7 +193,10 @@ test('the oracle detects nodes that take the space of clients', async () => {
 
 test('the oracle detects a move that stands still although it fits', async () => {
   const saboteur = replaceOnDisks((disk, name) => ({
-    space: async () => ({ ...(await disk.space()), ...(name === 'n4' && { freeBytes: 300_000 }) }),
+    space: async () => ({
+      ...(await disk.space()),
+      ...(name === 'n4' && { freeBytes: RESERVE_BYTES }),
+    }),
   }));
   const scenario = await DiskScenario.begin({ saboteur });
   await scenario.fillTo(0.1);

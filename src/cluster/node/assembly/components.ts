@@ -47,6 +47,7 @@ import { OwnConditions } from '../conditions/own-conditions.ts';
 import { ControlPlane } from '../control/control-plane.ts';
 import type { Outcome } from '../control/decisions/controller.ts';
 import { FirstDecision } from '../control/decisions/first-decision.ts';
+import { isShrinking } from '../control/decisions/space-progress.ts';
 import { TopologyLearner } from '../control/decisions/topology-learner.ts';
 import { DatabaseSwapper } from '../control/keyspaces/database-swapper.ts';
 import { KeyspaceChanges } from '../control/keyspaces/keyspace-changes.ts';
@@ -259,7 +260,7 @@ export class Components {
     >,
   ): LogContext {
     const primarySwitch = new PrimarySwitch(loaded);
-    const transferRoom = new TransferRoom(loaded);
+    const transferRoom = new TransferRoom(loaded, () => isShrinking(this.map));
     return { ...loaded, ...services, partitioning: this.partitioning, primarySwitch, transferRoom };
   }
 

@@ -7,6 +7,7 @@ import { SlotSet } from '../../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { slotsWaitingFor } from '../../../../dynamo/replication/repair/handover.ts';
 import type { Layout } from '../../../topology/layout.ts';
+import { sumOf } from '../../../topology/load-trend.ts';
 import { computeSmallestTranche, type Progress } from '../../../topology/steps.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { listReported, type ReportedKind } from '../../conditions/reported-conditions.ts';
@@ -28,6 +29,18 @@ export function withDiskSpace(progress: Progress, map: ClusterMap): Progress {
   if (relieving.length === 0) return { ...progress, crowded };
   const tranche = computeSmallestTranche(SLOT_COUNT - (progress.unchanged?.size ?? 0));
   return { ...progress, crowded, relieving, tranche, isOverdue: true };
+}
+
+/** Whether this node gives up more slots in the migration than it gains, over all keyspaces. */
+export function isShrinking({ self, topology }: ClusterMap): boolean {
+  const countSlots = (layout: Layout) => {
+    return sumOf(topology.configured, (keyspace) => {
+      const table = layout.tableOf(keyspace);
+      return topology.slotsWhere((slot) => table.primaries(slot).includes(self)).size;
+    });
+  };
+  const [now, next] = topology.layouts;
+  return now !== undefined && next !== undefined && countSlots(next) < countSlots(now);
 }
 
 /** Returns the slots of which the member is a primary in `layout`, but not in `other`. */

@@ -9,7 +9,6 @@ import { DISK_SURVEY_RELEASE } from '../../../../base/release.ts';
 import { SlotSet, type SlotSpan } from '../../../../base/slot-set.ts';
 import { json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
-import { moveReserveBytes } from '../../../../dynamo/replication/replica/recovery/move-reserve.ts';
 import type { Engine } from '../../../../parts/storage/engine.ts';
 import type { NodeDisk } from '../../../topology/disk-room.ts';
 import { sumOf } from '../../../topology/load-trend.ts';
@@ -124,6 +123,6 @@ export class DiskSurvey {
 /** Returns the figures of a node's disk that do not depend on its data. */
 export function describeFileSystem(node: string, space: DiskSpace, diskReservedBytes: number) {
   const { fileSystemId: id = machineOf(node), freeBytes, totalBytes } = space;
-  const reservedBytes = Math.round(moveReserveBytes(diskReservedBytes));
+  const reservedBytes = Math.round(diskReservedBytes);
   return { id, freeBytes, totalBytes, reservedBytes };
 }

@@ -4,6 +4,7 @@
 
 import { machineOf } from '../../../../base/process-names.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
+import { moveReserveBytes } from '../../../../dynamo/protocol/move-reserve.ts';
 import { forecastRoom } from '../../../topology/disk-room.ts';
 import type { Layout } from '../../../topology/layout.ts';
 import { sumOf } from '../../../topology/load-trend.ts';
@@ -42,7 +43,8 @@ export function findKeyspaceToSpread(plan: SurveyedPlan, bytesMax: number): Keys
     if (disk === undefined) continue;
     const gatheredBytes = sumOf(ownGains, ({ gainedBytes }) => gainedBytes);
     const spreadBytes = Math.max(0, changeBytes - gatheredBytes);
-    const freeBytes = Math.max(0, disk.freeBytes + disk.deadBytes - disk.reservedBytes);
+    const reserveBytes = moveReserveBytes(disk.reservedBytes, liveBytes + gatheredBytes);
+    const freeBytes = Math.max(0, disk.freeBytes + disk.deadBytes - reserveBytes);
     const use = { dataBytes: liveBytes, freeBytes };
     const fits = canTakeOver(use, { gatheredBytes, spreadBytes }, { bytesMax });
     if (missingBytes !== 0 || !fits) return keyspace;

@@ -3,6 +3,7 @@
 
 import { countMachines } from '../../../../base/process-names.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
+import { moveReserveBytes } from '../../../../dynamo/protocol/move-reserve.ts';
 import { type ScaledMember, sumOf } from '../../../topology/load-trend.ts';
 import { BASE_DURATION_MS } from '../../../topology/partition-decision.ts';
 import type { DiskReport } from '../members/disk-survey.ts';
@@ -22,12 +23,14 @@ export function withReportedDisk(member: ScaledMember, reports: Reports): Scaled
     return { ...member, load: { ...member.load, ...UNKNOWN_DISK } };
   }
   const toPercent = (bytes: number) => Math.min(100, (100 * bytes) / disk.totalBytes);
-  const dataPercent = toPercent(sumOf(sharers, (each) => each.disk?.liveBytes ?? 0));
+  const dataBytes = sumOf(sharers, (each) => each.disk?.liveBytes ?? 0);
+  const dataPercent = toPercent(dataBytes);
   const freePercent = toPercent(
     disk.freeBytes + sumOf(sharers, (each) => each.disk?.deadBytes ?? 0),
   );
   const load = { ...member.load, dataPercent, freePercent };
-  return { ...member, load, reservePercent: toPercent(disk.reservedBytes) };
+  const reservePercent = toPercent(moveReserveBytes(disk.reservedBytes, dataBytes));
+  return { ...member, load, reservePercent };
 }
 
 /** Returns how long one more node would take to receive its share of the data. */

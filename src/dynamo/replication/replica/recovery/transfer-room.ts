@@ -6,8 +6,8 @@
 
 import type { EngineCondition } from '../../../../parts/storage/engine.ts';
 import type { SlotAt } from '../../../protocol/addressing.ts';
+import { moveReserveBytes, urgentReserveBytes } from '../../../protocol/move-reserve.ts';
 import type { BaseContext } from '../base-context.ts';
-import { moveReserveBytes, rebuildReserveBytes } from './move-reserve.ts';
 import type { RebuildState } from './rebuild-state.ts';
 
 /** Reading the engine's condition visits all value files, which is too costly for each key. */
@@ -19,6 +19,9 @@ interface RoomContext extends BaseContext {
 
 export class TransferRoom {
   readonly #context: RoomContext;
+  readonly #isShrinking: () => boolean;
+  /** The result of #isShrinking(), which visits all slots, in the last epoch that needed it. */
+  #shrinking: { readonly epoch: number; readonly isShrinking: boolean } | undefined;
   /** The size of the tables that are on their way. */
   #claimedBytes = 0;
   #reading: { readonly condition: EngineCondition; readonly atMs: number } | undefined;
@@ -27,22 +30,24 @@ export class TransferRoom {
   /** The last request for which there was no room. */
   #refused: { readonly at: SlotAt; readonly bytes: number } | undefined;
 
-  constructor(context: RoomContext) {
+  /** `isShrinking` tells whether the migration leaves this node with fewer slots. */
+  constructor(context: RoomContext, isShrinking: () => boolean) {
     this.#context = context;
+    this.#isShrinking = isShrinking;
   }
 
   /** Whether this node needs data for which it has no room. */
   get isPaused(): boolean {
     if (this.#refused === undefined) return false;
     const { at, bytes } = this.#refused;
-    if (this.#context.rebuild.isRebuilding(at) && bytes > this.#countSpareBytes(at)) return true;
+    if (this.#context.rebuild.isRebuilding(at) && !this.#hasRoom(at, bytes)) return true;
     this.#refused = undefined;
     return false;
   }
 
   /** Returns whether `bytes` more may be copied into the slot. Otherwise the copying pauses. */
   admit(at: SlotAt, bytes: number): boolean {
-    if (bytes <= this.#countSpareBytes(at)) return true;
+    if (this.#hasRoom(at, bytes)) return true;
     const { keyspace, slot } = at;
     if (!this.isPaused) this.#context.log.info('transfer paused for disk space', { slot, bytes });
     this.#refused = { at: { keyspace, slot }, bytes };
@@ -77,12 +82,21 @@ export class TransferRoom {
     return condition;
   }
 
-  #countSpareBytes({ keyspace: number, slot }: SlotAt): number {
+  #hasRoom(at: SlotAt, bytes: number): boolean {
+    const { dataBytes, disk, diskReservedBytes } = this.#readCondition();
+    if (disk === undefined) return true;
+    const gainedBytes = this.#addedBytes + this.#claimedBytes + bytes;
+    const reserveOf = this.#isUrgent(at) ? urgentReserveBytes : moveReserveBytes;
+    return disk.freeBytes - gainedBytes >= reserveOf(diskReservedBytes, dataBytes + gainedBytes);
+  }
+
+  #isUrgent({ keyspace, slot }: SlotAt): boolean {
     const { view } = this.#context;
-    const { disk, diskReservedBytes } = this.#readCondition();
-    if (disk === undefined) return Number.POSITIVE_INFINITY;
-    const isRebuild = view.primaries(view.keyspace(number, slot), slot).includes(view.self);
-    const reserveOf = isRebuild ? rebuildReserveBytes : moveReserveBytes;
-    return disk.freeBytes - this.#addedBytes - this.#claimedBytes - reserveOf(diskReservedBytes);
+    const isRebuild = view.primaries(view.keyspace(keyspace, slot), slot).includes(view.self);
+    if (isRebuild) return true;
+    if (this.#shrinking?.epoch !== view.epoch) {
+      this.#shrinking = { epoch: view.epoch, isShrinking: this.#isShrinking() };
+    }
+    return this.#shrinking.isShrinking;
   }
 }

@@ -44,7 +44,7 @@ async function leaveFree({ cluster, world }: KeyspaceScenario, share: number): P
 }
 
 function requestJoin(scenario: KeyspaceScenario, freeBytes: number, processes = 1) {
-  const space = { id: 'new', totalBytes: freeBytes, freeBytes, reservedBytes: 2 * RESERVE_BYTES };
+  const space = { id: 'new', totalBytes: freeBytes, freeBytes, reservedBytes: RESERVE_BYTES };
   const storage = { disk: { ...space, liveBytes: 0, deadBytes: 0 }, processes };
   const keyspaces = copiesOf(scenario.node().topology.configured);
   const joining = scenario.node().members.join({ ...member('n9'), keyspaces, storage });
