@@ -1,9 +1,9 @@
 // A real node as the store of a command test: a cluster of one on a simulated machine, so it needs
 // no files and no ports. The node starts with the first request. Virtual time runs only while a
-// request is in flight. The wall clock stands still unless the test moves it, and cluster time
-// advances with both.
+// request is in flight, and the wall clock stands still unless the test moves it.
 
 import { SimCluster } from '../../../sim/cluster/cluster.ts';
+import { tieClusterTime } from '../../../sim/cluster/cluster-time-lead.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import type { Clock, Host } from '../../../src/base/host/host.ts';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
@@ -199,6 +199,7 @@ export class NodeStore extends StartingStore {
   async #start(): Promise<Node> {
     await this.#world.settle(this.#cluster.start('n1'));
     this.node = this.#cluster.node('n1') as Node;
+    tieClusterTime(this.node, () => this.nowMs);
     return this.node;
   }
 }

@@ -1,14 +1,13 @@
 // What commands for keys of any type do with collections, where redis-server cannot be the oracle.
 
-import { deepEqual, equal, match, notEqual, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { finish } from '../../../parts/datatypes/steps.ts';
 import { dumpOfCollection } from '../../../parts/rdb/dump.ts';
 
-const store = new NodeStore();
-const client = new TestConnection(store);
+const client = new TestConnection(new NodeStore());
 const run = async (line: string) => shown(await client.run(line));
 const runWords = async (...words: (string | Buffer)[]) =>
   shown(await client.runWords(words.map((word) => Buffer.from(word))));
@@ -29,14 +28,11 @@ test('DUMP and RESTORE keep the content, the encoding and the groups', async () 
   for (const key of KEYS) {
     const dump = (await client.run(`DUMP ${key}`)) as Buffer;
     match(String(await runWords('RESTORE', key, '0', dump)), /^-BUSYKEY/);
-    const sentMs = store.wallMs();
     equal(await runWords('RESTORE', 'copy', '5000', dump, 'REPLACE'), '+OK');
-    const answeredMs = store.wallMs();
     const [original, copy] = (await run(`DEBUG DIGEST-VALUE ${key} copy`)) as string[];
     equal(copy, original);
     equal(await run('OBJECT ENCODING copy'), await run(`OBJECT ENCODING ${key}`));
-    const restoredMs = Number(await run('PEXPIRETIME copy')) - 5000;
-    ok(restoredMs >= sentMs && restoredMs <= answeredMs, `${restoredMs - sentMs} ms`);
+    equal(await run('PTTL copy'), 5000);
   }
   deepEqual(await run('XINFO STREAM copy FULL'), await run('XINFO STREAM stream FULL'));
   const before = await run('DEBUG DIGEST');
@@ -85,14 +81,13 @@ test('RESTORE rejects what no server can have dumped, and leaves the key alone',
 test('MOVE and COPY take any type to another keyspace, with its expiry', async () => {
   await fill();
   const digests = await run(`DEBUG DIGEST-VALUE text ${KEYS.join(' ')}`);
-  const expiresAtMs = store.wallMs() + 9000;
-  await run(`PEXPIREAT zset ${expiresAtMs}`);
+  await run('PEXPIRE zset 9000');
   deepEqual([await run('COPY set set DB 1'), await run('COPY set set DB 1')], [1, 0]);
   for (const key of ['text', ...KEYS]) equal(await run(`MOVE ${key} 1`), key === 'set' ? 0 : 1);
   deepEqual(await run('KEYS *'), ['set']);
   await run('SELECT 1');
   deepEqual(await run(`DEBUG DIGEST-VALUE text ${KEYS.join(' ')}`), digests);
-  equal(await run('PEXPIRETIME zset'), expiresAtMs);
+  equal(await run('PTTL zset'), 9000);
 });
 
 test('DEBUG DIGEST covers the values of all keyspaces, whichever is selected', async () => {

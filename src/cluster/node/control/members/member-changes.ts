@@ -122,7 +122,7 @@ export interface JoiningNode extends MemberDescription {
   readonly keyspaces: readonly KeyspaceCopies[];
   /** The node's release; undefined if a script or a process of this machine sends the request. */
   readonly release?: number | undefined;
-  /** Whether Kubernetes has created the node's pod anew, as it does when it scales up. */
+  /** Whether Kubernetes has created a new pod for the node, as it does when it scales up. */
   readonly inNewPod?: boolean | undefined;
   /** Name of the member that the joining node replaces. */
   readonly replace?: string | undefined;
