@@ -61,6 +61,18 @@ export const CANARIES: readonly Canary[] = [
     },
   },
   {
+    name: 'released slots stay on a disk',
+    caughtAs: /endless step: .*are freed/,
+    onOpen: (node) => {
+      const collect = node.metrics.bind(node);
+      node.metrics = () => {
+        const metrics = collect();
+        const droppedBytes = metrics.engine.tableBytes / 4;
+        return { ...metrics, engine: { ...metrics.engine, droppedBytes } };
+      };
+    },
+  },
+  {
     name: 'a start waits for ever',
     caughtAs: /endless step: .*is ready/,
     onOpen: ({ servers }) => {

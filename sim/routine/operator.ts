@@ -12,6 +12,8 @@ import type { Subscribers } from './subscribers.ts';
 export class EndlessStep extends Error {}
 
 export const STEP_MS_MAX = 60_000;
+/** A file is rewritten only if enough of it is in released slots. */
+const DROPPED_SHARE_MAX = 0.1;
 const POLL_MS = 100;
 
 export class Operator {
@@ -95,6 +97,16 @@ export class Operator {
     });
     await this.stop(name);
     this.#cluster.dismiss(name);
+  }
+
+  /** Waits until the nodes have freed the slots that they have given away. */
+  async waitUntilFreed(): Promise<void> {
+    await this.waitUntil('the released slots are freed', () => {
+      return this.#cluster.running().every((node) => {
+        const { droppedBytes, tableBytes, valueFileBytes } = node.metrics().engine;
+        return droppedBytes <= DROPPED_SHARE_MAX * (tableBytes + valueFileBytes);
+      });
+    });
   }
 
   /** Waits until no slot moves, and every node says `Healthy`. */

@@ -6,7 +6,7 @@
 //   patterns/        every write takes effect once
 //   subscribers.ts   each message and each keyspace event arrives once, and in order
 //   lifetimes.ts     a key lives as long as it says
-//   operator.ts      each step ends by itself, and then the cluster is healthy
+//   operator.ts      each step ends by itself, the cluster is healthy, and space is freed
 //   this file        after each event, TIME returns to the clocks
 
 import { OWN_RELEASE } from '../../src/base/release.ts';
@@ -229,6 +229,7 @@ class RoutineRun {
     await this.#world.sleep(DELIVERY_MS);
     await checkRecords(this.#clients, this.#findings);
     await this.#operator.waitUntilHealthy();
+    await this.#operator.waitUntilFreed();
     for (const [name, count] of this.#application.completed) {
       if (count === 0) this.#findings.add('idle pattern', `no round of ${name} was completed`);
     }
