@@ -128,13 +128,13 @@ export class ClusterTime {
   setMachines(machines: ReadonlySet<string>): void {
     if (this.#offset !== undefined) this.wallMs();
     this.#readings.setMachines(machines);
-    this.#review(this.#ownOffset);
+    this.#reviewNow();
   }
 
   /** Sets the machines that are up. Call it at every tick of gossip. */
   setLiveMachines(machines: ReadonlySet<string>): void {
     this.#readings.setLiveMachines(machines);
-    this.#review(this.#ownOffset);
+    this.#reviewNow();
   }
 
   /** Records the time of the newest stored write, which another clock may have pulled ahead. */
@@ -158,7 +158,7 @@ export class ClusterTime {
     const receivedMs = this.#clock.monotonicMs();
     this.#readings.record(machine, { sentMs, receivedMs });
     if (this.#readings.known.hasMajority) this.#majorityKnownMs ??= receivedMs;
-    this.#review(this.#ownOffset);
+    this.#review(this.#clock.wallMs() - receivedMs, receivedMs);
   }
 
   /** Records the cluster time in a frame, before the messages of that frame are handled. */
@@ -194,7 +194,7 @@ export class ClusterTime {
     const own = wallMs - nowMs;
     if (!this.isSynchronized) return Math.round(nowMs + this.#guessOffset(own));
     if (this.#offset === undefined) this.#begin(own);
-    if (Math.abs(own - this.#reviewedOwn) >= ROUNDING_MS) this.#review(own);
+    if (Math.abs(own - this.#reviewedOwn) >= ROUNDING_MS) this.#review(own, nowMs);
     const offset = this.#slew(this.#offset as number, nowMs);
     const timeMs = Math.abs(offset - own) < ROUNDING_MS ? wallMs : Math.floor(nowMs + offset);
     if (timeMs > this.#reachedMs) this.#reachedMs = timeMs;
@@ -306,7 +306,7 @@ export class ClusterTime {
   #begin(offset: number): void {
     this.#offset = offset;
     this.#steeredMs = this.#clock.monotonicMs();
-    this.#review(this.#ownOffset);
+    this.#reviewNow();
   }
 
   /** Moves the offset towards its target, and returns it. */
@@ -321,10 +321,15 @@ export class ClusterTime {
     return this.#offset;
   }
 
-  /** Draws the conclusions from a change of any clock. */
-  #review(own: number): void {
-    if (this.#offset === undefined) return;
+  #reviewNow(): void {
+    const wallMs = this.#clock.wallMs();
     const nowMs = this.#clock.monotonicMs();
+    this.#review(wallMs - nowMs, nowMs);
+  }
+
+  /** Draws the conclusions from a change of any clock. */
+  #review(own: number, nowMs: number): void {
+    if (this.#offset === undefined) return;
     const { isAlone, live } = this.#readings;
     const slewed = this.#slew(this.#offset, nowMs);
     if (own > this.#reviewedOwn + JUMP_MS_MIN) this.#inquiryMs = nowMs;
