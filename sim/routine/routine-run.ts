@@ -129,7 +129,11 @@ class RoutineRun {
     this.#lifetimes = new Lifetimes(world, findings);
     this.#operator = new Operator(this.#cluster, clients, this.#subscribers);
     this.#application = new Application({
-      ...{ world, clients, findings, subscribers: this.#subscribers, lifetimes: this.#lifetimes },
+      world,
+      clients,
+      findings,
+      subscribers: this.#subscribers,
+      lifetimes: this.#lifetimes,
       random: world.random.fork('application'),
       hasWriteEvents: eventClasses === 'AK',
     });

@@ -53,7 +53,9 @@ class Cluster {
         passwordFile: this.passwordFile,
       },
       dataDirectory: this.path(name),
-      ...{ clientBind: `${host}:1`, httpBind: `${host}:2`, peerBind: '127.0.0.1:3' },
+      clientBind: `${host}:1`,
+      httpBind: `${host}:2`,
+      peerBind: '127.0.0.1:3',
       security: this.security,
     } as NodeConfig;
     const node = { members: { changeUsers: this.#changeUsers } } as Node;

@@ -49,7 +49,9 @@ test('a full primary that keeps a slot is excused if all that leave are replaced
   ) => {
     const view = {
       ...side.context.view,
-      ...{ memberCount: 5, primaries: () => old, isFilling: () => true },
+      memberCount: 5,
+      primaries: () => old,
+      isFilling: () => true,
       dataCenterOf: (member: MemberIndex) => (member === 4 ? 'west' : 'east'),
       otherSide: () => ({ keyspace: { ...KEYSPACE, r }, primaries: next }),
     };

@@ -7,8 +7,16 @@ import { bytesToMove } from './relocation.ts';
 
 const FILES = Array.from({ length: 20 }, (_, number) => ({ number, bytes: 15, liveBytes: 10 }));
 const TABLE: TableInfo = {
-  ...{ number: 20, level: 5, bytes: 80, entries: 100, removals: 0, droppedUpTo: 0 },
-  ...{ firstKey: keyAt(0), lastKey: keyAt(9), sequenceMin: 1, sequenceMax: 100 },
+  number: 20,
+  level: 5,
+  bytes: 80,
+  entries: 100,
+  removals: 0,
+  droppedUpTo: 0,
+  firstKey: keyAt(0),
+  lastKey: keyAt(9),
+  sequenceMin: 1,
+  sequenceMax: 100,
   values: FILES.map(({ number, liveBytes }) => ({ file: number, values: 1, bytes: liveBytes })),
 };
 

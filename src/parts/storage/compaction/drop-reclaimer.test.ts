@@ -216,7 +216,8 @@ test('slots that return while their files are rewritten have only their new valu
       return stats.compactions >= started + compactions && stats.compactionsRunning > 0;
     }, 20_000);
     equal(store.engine.stats().compactionsRunning, 1);
-    const [returned, gone] = [released.slice(0, 100), released.slice(100)];
+    const returned = released.slice(0, 100);
+    const gone = released.slice(100);
     await store.write(returned.map((put) => ({ ...put, value: Buffer.from(put.value).reverse() })));
     if (compactions % 2 === 1) await store.restart();
     await store.runFor(40_000);
