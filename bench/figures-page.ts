@@ -5,20 +5,16 @@
 //   The conditions and the tables
 //   <!-- end -->
 //
-// The page is the only record of the figures. The figures of README.md and its chart are derived
-// from the page after each change, so that they agree with it after a repeated part too.
+// The page is the only record of the figures. The table of README.md is derived from the page
+// after each change, so that it agrees with the page after a repeated part too.
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import { formatHeadlines, readHeadlines } from './headlines.ts';
 import { describeMachine } from './machine.ts';
 import { withSection } from './page-section.ts';
-import { drawRatioChart } from './ratio-chart.ts';
-import { formatOperation, formatServerDeath } from './readme-figures.ts';
+import { formatReadmeTable } from './readme-figures.ts';
 
 const PAGE = new URL('../docs/reference/benchmarks.md', import.meta.url);
 const README = new URL('../README.md', import.meta.url);
-const CHART = new URL('../docs/benchmarks.svg', import.meta.url);
-const CHART_IMAGE = '![The ratios of the table below, as bars](docs/benchmarks.svg)';
 
 /** States the conditions of a new run, and removes the figures of the previous run. */
 export function resetPage(partNames: readonly string[]): void {
@@ -39,11 +35,6 @@ function describeRun(): string {
 
 function save(page: string): void {
   writeFileSync(PAGE, page);
-  const headlines = readHeadlines(page);
-  writeFileSync(CHART, drawRatioChart(headlines));
-  let readme = readFileSync(README, 'utf8');
-  readme = withSection(readme, 'headline', `${CHART_IMAGE}\n\n${formatHeadlines(headlines)}`);
-  readme = withSection(readme, 'server-death', formatServerDeath(page));
-  readme = withSection(readme, 'operation', formatOperation(page));
-  writeFileSync(README, readme);
+  const readme = readFileSync(README, 'utf8');
+  writeFileSync(README, withSection(readme, 'figures', formatReadmeTable(page)));
 }

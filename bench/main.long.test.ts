@@ -1,7 +1,11 @@
-import { equal, match } from 'node:assert/strict';
+import { deepEqual, equal, match } from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { cpus } from 'node:os';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { Worker } from 'node:worker_threads';
 
 const MAIN = fileURLToPath(new URL('main.ts', import.meta.url));
 
@@ -34,4 +38,18 @@ test('a large node is refused before any server starts if the disk has no room f
   const { status, stderr } = run('large-node', '--systems', '1', '--sizes', '1mb,1000000gb');
   equal(status, 2);
   match(stderr, /^The largest size needs 1,150,006\.0 GB of disk space, but .* has .* GB free/m);
+});
+
+test('--write is refused on a busy machine, and changes no page', async (t) => {
+  const readPage = () => readFileSync(new URL('../docs/reference/benchmarks.md', import.meta.url));
+  const before = readPage();
+  const workers = Array.from({ length: Math.ceil(cpus().length / 2) }, () => {
+    return new Worker('for (;;);', { eval: true });
+  });
+  t.after(() => Promise.all(workers.map((worker) => worker.terminate())));
+  await Promise.all(workers.map((worker) => once(worker, 'online')));
+  const { status, stderr } = run('jobs', '--write');
+  equal(status, 2);
+  match(stderr, /^--write publishes no figures from a busy machine, and other programs use \d+ %/);
+  deepEqual(readPage(), before);
 });

@@ -32,6 +32,7 @@ import { run as filters } from './filters.ts';
 import { run as follow } from './follow.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
+import { explainBusyMachine, measureMachineLoad } from './idle-machine.ts';
 import { largeNode } from './large-node/large-node.ts';
 import { transfer } from './large-node/transfer.ts';
 import { describeMachine } from './machine.ts';
@@ -42,7 +43,7 @@ import { run as rebuild } from './rebuild.ts';
 import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
 import { run as slow } from './slow.ts';
-import { PARTS, runAllParts, runPart } from './standard-run.ts';
+import { IS_PART, PARTS, runAllParts, runPart } from './standard-run.ts';
 import { UsageError } from './usage-error.ts';
 import { run as versions } from './versions.ts';
 
@@ -131,12 +132,23 @@ if (unknown !== undefined) {
 } else if (names.length === 0 && options.includes('--help')) {
   console.log(help());
 } else {
+  if (options.includes('--write') && !IS_PART) await exitIfMachineIsBusy();
   cleanUpOnExit();
   if (names.length === 0) await runAllParts(options);
   for (const name of names) {
     await runBenchmark(name, BENCHMARKS.get(name) as Benchmark);
     console.log();
   }
+}
+
+async function exitIfMachineIsBusy(): Promise<void> {
+  const reason = explainBusyMachine(await measureMachineLoad());
+  if (reason === undefined) return;
+  console.error(
+    `--write publishes no figures from a busy machine, and ${reason}. ` +
+      'Stop the other programs and wait two minutes, or run without --write.',
+  );
+  process.exit(2);
 }
 
 /** Stops the servers and deletes their data even if the run is interrupted. */
@@ -202,7 +214,7 @@ function help(): string {
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
     '\nThe parts of the standard run, which takes 35 minutes or more and runs if no name is given.',
-    '--write puts their results into docs/reference/benchmarks.md and the pages that quote it.',
+    'On an idle machine, --write puts their results into docs/reference/benchmarks.md and README.md.',
     ...list(STANDARD),
     '\nSeparate runs, which also accept --write:',
     ...list(SEPARATE),

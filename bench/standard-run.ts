@@ -43,13 +43,14 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
 export const PARTS = [...SECONDS_MAX.keys()];
 
 /** This variable is set in the process of a part, whose conditions the standard run has stated. */
-const IS_PART = 'KVORUM_BENCH_IS_PART';
+const PART_VARIABLE = 'KVORUM_BENCH_IS_PART';
+export const IS_PART = process.env[PART_VARIABLE] !== undefined;
 
 export async function runAllParts(options: readonly string[]): Promise<void> {
   console.log(`${describeMachine()}\n`);
   if (options.includes('--write')) resetPage(PARTS.map(({ name }) => name));
   const hasDefaults = options.every((option) => option === '--write');
-  const env = { ...process.env, [IS_PART]: 'true' };
+  const env = { ...process.env, [PART_VARIABLE]: 'true' };
   const failed: string[] = [];
   for (const [{ name }, secondsMax] of SECONDS_MAX) {
     const args = [...process.execArgv, process.argv[1] as string, name, ...options];
@@ -75,7 +76,7 @@ export async function runPart(
   options: readonly string[],
 ): Promise<void> {
   const args = options.filter((option) => option !== '--write');
-  const isSeparateRun = process.env[IS_PART] === undefined;
+  const isSeparateRun = !IS_PART;
   if (isSeparateRun && !args.includes('--help')) print(describeMachine());
   const lines = await runClusterBenchmark(part, print, args);
   if (lines !== undefined && options.includes('--write')) {

@@ -2,7 +2,6 @@
 // nodes and the latency. The periods in which slots move are shaded.
 
 import { fixed } from '../cluster/markdown.ts';
-import { CHART_STYLE } from '../ratio-chart.ts';
 
 /** The figures of one interval. */
 export interface ChartPoint {
@@ -33,7 +32,13 @@ const PLOT = { left: 70, right: 740, top: 44, height: 110, gap: 44 };
 const TICK_SECONDS = 30;
 const TITLE = 'Autoscaling under CPU quotas';
 const LINE_STYLES = ['dashed', 'solid'];
-const STYLE = `${CHART_STYLE}
+/** The chart paints its own background, so it stays readable on a page with another theme. */
+const STYLE = `
+text { fill: #1f2328; font: 13px system-ui, sans-serif } .title { font-weight: 600 }
+.page { fill: #ffffff } .note { fill: #59636e } .grid { stroke: #d1d9e0 }
+@media (prefers-color-scheme: dark) {
+  text { fill: #e6edf3 } .page { fill: #0d1117 } .note { fill: #9198a1 } .grid { stroke: #3d444d }
+}
 .dashed, .solid { fill: none; stroke-width: 2 } .solid { stroke: #2f81f7 }
 .dashed { stroke: #d9822b; stroke-dasharray: 5 3 } .moving { fill: #9198a1; opacity: 0.2 }`;
 

@@ -231,9 +231,10 @@ export class BenchmarkRun {
     this.#recordWrongReplies(label, figures);
     if (figures.failed === 0) return;
     const share = `${fixed(figures.failed)} of ${fixed(figures.due)}`;
-    // The advice in parentheses is for the client, and its end has been cut off.
-    const error = figures.lastError.replace(/ \(.*/, '');
-    this.problems.push(`- ${label}: ${share} failed, such as ${code(error)}`);
+    console.error(`${label}: the last error was ${figures.lastError}`);
+    const kind = /^[A-Z]{3,}\b/.exec(figures.lastError)?.[0];
+    const example = kind === undefined ? 'without a reply' : `with ${code(kind)}`;
+    this.problems.push(`- ${label}: ${share} requests failed, the last ${example}.`);
   }
 
   #recordWrongReplies(label: string, { wrong, lastWrongReply }: LoadFigures): void {

@@ -43,7 +43,7 @@ export const everyday: ClusterBenchmark = {
     const seconds = options.positive('seconds');
     const names = new Set<string>();
     const rows = [['rate', 'seconds', 'µs', ...LATENCY_COLUMNS, 'resident MB']];
-    const heapLines: string[] = [];
+    const heapRows = [['system', 'rate', 'first minute', 'last minute']];
     for (const perSecond of rates) {
       const periods: Period[] = [];
       for (const start of starters) {
@@ -57,8 +57,8 @@ export const everyday: ClusterBenchmark = {
         ]);
         periods.push(...measured);
         if (heaps !== undefined) {
-          const sizes = heaps.map((bytes) => fixed(bytes / 2 ** 20, 1)).join(', ');
-          heapLines.push(`- ${system.name} at ${fixed(perSecond)}: ${sizes}`);
+          const sizes = [heaps[0], heaps.at(-1)].map((bytes = Number.NaN) => megabytes(bytes));
+          heapRows.push([system.name, fixed(perSecond), ...sizes]);
         }
         await run.stopSystems();
       }
@@ -69,9 +69,9 @@ export const everyday: ClusterBenchmark = {
       '',
       ...table(rows, 2),
       '',
-      "The largest heap's minimum in each minute, in MB, including uncollected garbage:",
+      "The largest heap's minimum within a minute, in MB, including uncollected garbage:",
       '',
-      ...heapLines,
+      ...table(heapRows),
     ];
   },
 };

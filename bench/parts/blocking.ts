@@ -53,15 +53,16 @@ async function measureLatency(run: BenchmarkRun, systems: readonly System[]): Pr
   const workload = shortWorkload(SHORT_COMMANDS.incr, createKeyIds(COUNTERS));
   const alone = systems.map((system) => createOpenTrial(run, system, workload));
   const beside = alone.map((trial) => addIdleWorker(trial, queues));
+  const besideLabel = `\`INCR\` beside a worker on ${fixed(queues.length)} queues`;
   const workloads = new Map([
-    ['`INCR` alone, p99 in ms', alone],
-    [`\`INCR\` beside a worker on ${fixed(queues.length)} queues, p99 in ms`, beside],
+    ['`INCR` alone', alone],
+    [besideLabel, beside],
   ]);
-  return formatPair(await run.compareAll(workloads), {
-    ratioLabel: 'with the worker ÷ alone',
-    digits: 1,
-    readFigure: ({ figures }) => figures.quantileMs(0.99),
+  // The latencies themselves are figures of the part `latency`.
+  const ratios = divideFigures(await run.compareAll(workloads), ({ figures }) => {
+    return figures.quantileMs(0.99);
   });
+  return [[`p99 of ${besideLabel} ÷ alone`, ...ratios]];
 }
 
 function addIdleWorker(trial: Trial, queues: readonly string[]): Trial {
@@ -88,11 +89,11 @@ async function measureJobs(run: BenchmarkRun, systems: readonly System[]): Promi
     [`jobs a second, ${workerCount} workers on one queue`, createTrials(1)],
     [`jobs a second, ${workerCount} workers on ${many} queues`, createTrials(many)],
   ]);
-  return formatPair(await run.compareAll(workloads), {
-    ratioLabel: `${many} queues ÷ one queue`,
-    digits: 0,
-    readFigure: ({ rate }) => rate,
+  const results = await run.compareAll(workloads);
+  const rates = Array.from(results, ([label, measurements]) => {
+    return [label, ...measurements.map(({ rate }) => fixed(rate))];
   });
+  return [...rates, [`${many} queues ÷ one queue`, ...divideFigures(results, ({ rate }) => rate)]];
 }
 
 /** There are never more jobs on their way than workers, so the workers keep having to wait. */
@@ -151,19 +152,11 @@ async function runBurst({ options }: BenchmarkRun, system: System, count: number
   return { figures, seconds: (performance.now() - startMs) / 1_000 };
 }
 
-interface PairFormat {
-  readonly ratioLabel: string;
-  readonly digits: number;
-  readFigure(measurement: Measurement): number;
-}
-
-/** Returns a row for each of two workloads, and a row with the ratio of the second to the first. */
-function formatPair(results: Map<string, Measurement[]>, format: PairFormat): Rows {
-  const { digits, ratioLabel, readFigure } = format;
-  const rows = Array.from(results, ([label, measurements]) => {
-    return [label, ...measurements.map((each) => fixed(readFigure(each), digits))];
-  });
+/** Divides each system's figure for the second of two workloads by its figure for the first. */
+function divideFigures(
+  results: ReadonlyMap<string, readonly Measurement[]>,
+  readFigure: (measurement: Measurement) => number,
+): string[] {
   const [first = [], second = []] = Array.from(results.values(), (each) => each.map(readFigure));
-  const ratios = second.map((figure, index) => fixed(figure / (first[index] as number), 2));
-  return [...rows, [ratioLabel, ...ratios]];
+  return second.map((figure, index) => fixed(figure / (first[index] as number), 2));
 }
