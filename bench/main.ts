@@ -214,7 +214,7 @@ function help(): string {
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
     '\nThe parts of the standard run, which takes 35 minutes or more and runs if no name is given.',
-    'On an idle machine, --write puts their results into docs/reference/benchmarks.md and README.md.',
+    'On an idle machine, --write puts their results into docs/reference/benchmarks.md.',
     ...list(STANDARD),
     '\nSeparate runs, which also accept --write:',
     ...list(SEPARATE),
