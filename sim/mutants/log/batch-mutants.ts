@@ -45,8 +45,8 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batch of reads needs one answer less than R',
     file: 'src/dynamo/replication/fast-path/reads/get-batch.ts',
-    text: 'members.length >= this.#set.r',
-    becomes: 'members.length >= this.#set.r - 1',
+    text: 'members.length >= this.r',
+    becomes: 'members.length >= this.r - 1',
     faultProfile: ['hasSlowNetwork'],
     load: MANY_PIPELINES,
   },

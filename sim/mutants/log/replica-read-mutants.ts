@@ -29,9 +29,9 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica read is content with R below a majority',
-    file: 'src/log/leader/replica-reads/look-conditions.ts',
-    text: 'return r >= majority(keyspace.n);',
-    becomes: 'return true;',
+    file: 'src/dynamo/replication/fast-path/reads/local-reads.ts',
+    text: 'batch.r = set.rules.collectionR;',
+    becomes: '',
   },
   {
     name: 'a replica read serves a linearizable keyspace',

@@ -61,12 +61,12 @@ export class ForwardRoutes {
     return best;
   }
 
-  /** Returns the best R primaries for a read, or undefined if there are fewer than R. */
-  choosePrimaries(rules: Rules, slot: Slot): ChosenPrimaries | undefined {
+  /** Returns the best `r` primaries for a read, or undefined if there are fewer. */
+  choosePrimaries(rules: Rules, slot: Slot, r: number): ChosenPrimaries | undefined {
     const { view } = this.#dependencies.context;
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     const isChanging = keyspace.n !== rules.keyspace.n || keyspace.r !== rules.keyspace.r;
-    const count = isChanging ? keyspace.r : rules.r;
+    const count = isChanging ? keyspace.r : r;
     if (typeof count !== 'number') return undefined;
     const primaries = view.primaries(keyspace, slot);
     let cacheKey = 1;

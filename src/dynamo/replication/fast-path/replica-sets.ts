@@ -16,6 +16,7 @@ import {
   localFirst,
   type PeerResponse,
 } from '../../protocol/cluster-view.ts';
+import { majority } from '../../protocol/consistency-level.ts';
 import { type Durability, haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
 import {
   countsTowardClause,
@@ -38,6 +39,8 @@ export interface Rules {
   readonly hasReads: boolean;
   /** Number of responses that a batched read needs, unless N is changing for its slot. */
   readonly r: number;
+  /** The same for a read of a collection, which must find every logged write. */
+  readonly collectionR: number;
   /**
    * The write requirement, or undefined if this node cannot serve the keyspace's consistency level.
    */
@@ -174,6 +177,7 @@ export class ReplicaSets {
       keyspace,
       hasReads: r?.length === 1 && keyspace.merge === undefined,
       r: r?.[0]?.needed ?? 0,
+      collectionR: Math.max(r?.[0]?.needed ?? 0, majority(keyspace.n)),
       w: isBatched ? defaultRequirement(keyspace, 'W', home) : undefined,
       dependsOnHome: keyspace.r === 'local-quorum' || keyspace.w === 'local-quorum',
       ownReceipt: new ReadReceipt(view, keyspace),

@@ -2,15 +2,15 @@
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
-import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
 import type { ViewDependencies } from './look-source.ts';
 
 /** Whether the keyspace has batches of reads that reach a majority. Throws NO_SUCH_KEYSPACE. */
 export function allowsLooks({ context, plain }: ViewDependencies, number: KeyspaceNumber): boolean {
-  const { hasReads, keyspace, r } = plain.sets.rulesOf(number);
+  const { collectionR, hasReads, keyspace, r } = plain.sets.rulesOf(number);
   if (!hasReads || keyspace.isLinearizable || context.view.isOverruled(number)) return false;
-  return r >= majority(keyspace.n);
+  // The batches of `local-quorum` stay in one data center, which may lack a majority.
+  return keyspace.r !== 'local-quorum' || r === collectionR;
 }
 
 /** Returns where the copies of the key's slot are, or undefined if none can be confirmed. */
@@ -19,7 +19,7 @@ export function locateCopies({ context, plain: { sets } }: ViewDependencies, key
   if (view.isMigrating && isMigrating(view, key)) return undefined;
   const set = sets.setOf(sets.rulesOf(key.keyspace), key);
   if (set === undefined || rebuild.isRebuilding(key)) return 'remote';
-  return sets.readableOf(set).length >= set.r - 1 ? 'local' : undefined;
+  return sets.readableOf(set).length >= set.rules.collectionR - 1 ? 'local' : undefined;
 }
 
 /** Only the group that executes the commands of a slot marks its keys, and that group changes. */

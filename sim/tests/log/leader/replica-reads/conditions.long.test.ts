@@ -3,7 +3,7 @@
 import { deepEqual, equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
-import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, PRESETS } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import type { Request } from '../../../../../src/dynamo/protocol/messages/messages.ts';
 import { loseRequests, requestsIn } from '../../../../cluster/led-group.ts';
 import { decideFirstTopology } from '../../../../runs/spread-keyspaces.ts';
@@ -111,6 +111,18 @@ test('with R = 1, a read of a collection still finds every write', async () => {
   const s = await ReplicaReadScenario.start(3, { keyspaces: [{ ...DEFAULT_KEYSPACE, r: 1 }] });
   await writeWithoutN3(s, 'HSET small f new');
   equal(await s.run('n3', 'HGET small f'), 'new');
+});
+
+test('with R = 1, a majority confirms a read of a collection, on any node', async () => {
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, ...PRESETS['fast-read'](3) }];
+  const s = await ReplicaReadScenario.start(6, { keyspaces });
+  for (const name of s.cluster.names) {
+    const { requests } = await s.recordTraffic(() => {
+      return s.expectWithoutLeader(name, 'HGET small f', 'old');
+    });
+    const asked = requests.filter(({ kind }) => kind === 'compare-many' || kind === 'read-many');
+    equal(asked.length, s.cluster.holders('0/small').includes(name) ? 1 : 2, name);
+  }
 });
 
 test('a linearizable keyspace is read on its leader', async () => {

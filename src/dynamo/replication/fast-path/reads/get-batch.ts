@@ -49,6 +49,8 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
   deadlineMs: number;
   /** Sequence number of the latest copy that was read. It must be durable before clients see it. */
   lastSequence = 0;
+  /** Number of primaries that must compare, including this node. */
+  r: number;
   readonly #dependencies: GetBatchDependencies;
   readonly #set: ReplicaSet;
   readonly #startMs: number;
@@ -72,6 +74,7 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     super(context, coordinator.reader.hedger, sets.readableOf(set));
     this.#dependencies = dependencies;
     this.#set = set;
+    this.r = set.r;
     this.#batchNumber = dependencies.repeatedItems.beginBatch();
     this.receipt = new ReadReceipt(context.view, set.rules.keyspace);
     this.#startMs = context.clock.monotonicMs();
@@ -127,7 +130,7 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     this.request = { kind: 'compare-many', keyspace: keyspace.number, items: this.items.view() };
     const kept = this.context.replica.whenKept(keyspace, { sequence: this.lastSequence });
     if (kept !== undefined) void this.#awaitLocalDurability(kept);
-    for (let i = 1; i < this.#set.r; i++) this.askAnother(via);
+    for (let i = 1; i < this.r; i++) this.askAnother(via);
     this.watch(this.#startMs);
     this.#conclude();
   }
@@ -172,7 +175,7 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
    * versions. The unconfirmed reads are skipped, because they continue as quorum reads.
    */
   #conclude(): void {
-    const hasQuorum = this.receipt.members.length >= this.#set.r;
+    const hasQuorum = this.receipt.members.length >= this.r;
     if (this.isFinished || !this.#isLocalDurable || !hasQuorum) return;
     this.#finish('confirmed');
     if (this.#expiries !== undefined) this.#dropExpired(this.#expiries);

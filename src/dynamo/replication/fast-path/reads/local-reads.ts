@@ -132,6 +132,7 @@ export class LocalReads {
     const { sets } = this.#dependencies;
     const set = sets.setOf(sets.rulesOf(key.keyspace), key) as ReplicaSet;
     const batch = this.#batchOf(set);
+    batch.r = set.rules.collectionR;
     batch.addVersion(key, value, value.length, sequence);
     batch.addReader(reader, number);
     this.#makeRoom(set);

@@ -30,23 +30,28 @@ export class RemoteReads {
     const { meters, openPuts } = this.#dependencies;
     const wanted = findWantedRanges(replies) === undefined ? 'string' : 'object';
     // This node may have coordinated a put of the key before the slot moved.
-    const read = openPuts.mayBeOpen(key) ? undefined : this.#findOrBeginRead(key, wanted);
+    const read = openPuts.mayBeOpen(key) ? undefined : this.#findOrBeginRead(key, wanted, 'r');
     read?.addReader(new ClientRead(meters, replies, read.firstBatch.startMs).begin());
     return read !== undefined;
   }
 
-  /** Reads an encoded object, whose bytes never change. Returns false without R live primaries. */
+  /** Reads a head or a page, whose bytes never change. Returns false if too few primaries live. */
   readObject(key: KeySpan, reader: Reader<Buffer | undefined>): boolean {
-    const read = this.#findOrBeginRead(key, 'object');
+    const read = this.#findOrBeginRead(key, 'object', 'collectionR');
     read?.addReader(reader);
     return read !== undefined;
   }
 
   /** No remote read spans two topologies, because all batches are sent before a change. */
-  #findOrBeginRead(key: KeySpan, wanted: ReadExtent): RemoteRead | undefined {
+  #findOrBeginRead(
+    key: KeySpan,
+    wanted: ReadExtent,
+    level: 'r' | 'collectionR',
+  ): RemoteRead | undefined {
     const { hotKeys, openReads, routes, sets } = this.#dependencies;
     const hot = hotKeys.recordRead(key);
-    const primaries = routes.choosePrimaries(sets.rulesOf(key.keyspace), key.slot);
+    const rules = sets.rulesOf(key.keyspace);
+    const primaries = routes.choosePrimaries(rules, key.slot, rules[level]);
     if (primaries === undefined) return undefined;
     const open = hot && openReads.get(hot);
     if (open?.primaries === primaries) return open;
