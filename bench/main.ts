@@ -44,6 +44,7 @@ import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
 import { run as slow } from './slow.ts';
 import { IS_PART, PARTS, runAllParts, runPart } from './standard-run.ts';
+import { USAGE as STATES_USAGE, run as states } from './states/states.ts';
 import { UsageError } from './usage-error.ts';
 import { run as versions } from './versions.ts';
 
@@ -76,6 +77,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
     run: cost,
     summary: 'the heap bytes, network bytes and CPU time of each command, and their sources',
     usage: COST_USAGE,
+  },
+  states: {
+    run: states,
+    summary: 'the cost of each command on edited keys, beside writers, and with a node down',
+    usage: STATES_USAGE,
   },
   idle: {
     run: idle,

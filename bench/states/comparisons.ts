@@ -1,9 +1,8 @@
 // Lists what the sweep of states compares: each case in each state, and each data command in a
 // pipeline with each kind of command.
 
-import { usesKeys } from '../../../src/redis/commands/command-keys.ts';
-import { CASES, findCommandOf } from '../case-table.ts';
-import { findCommandName, listPipelines } from '../derived-cases.ts';
+import { CASES, findCommandOf } from '../../sim/sweep/case-table.ts';
+import { findCommandName, listPipelines } from '../../sim/sweep/derived-cases.ts';
 import {
   type Action,
   type Dimension,
@@ -11,7 +10,8 @@ import {
   type Form,
   linear,
   type SweepCase,
-} from '../sweep-case.ts';
+} from '../../sim/sweep/sweep-case.ts';
+import { usesKeys } from '../../src/redis/commands/command-keys.ts';
 import type { Trial } from './state-cluster.ts';
 
 export interface Comparison {

@@ -1,7 +1,7 @@
 // Gives the keys of a case a past, or keeps writing them. Every write leaves the content as it was.
 
-import { type RedisClient, ReplyError, type Word } from '../../cluster/redis-client.ts';
-import { type Bindings, expand, type SweepCase } from '../sweep-case.ts';
+import { type RedisClient, ReplyError, type Word } from '../../sim/cluster/redis-client.ts';
+import { type Bindings, expand, type SweepCase } from '../../sim/sweep/sweep-case.ts';
 
 type Command = readonly Word[];
 

@@ -1,6 +1,6 @@
 // Runs comparisons, and reports the counts that exceed three times those of the plain state.
 
-import { messageOf } from '../../../src/base/errors.ts';
+import { messageOf } from '../../src/base/errors.ts';
 import type { Comparison } from './comparisons.ts';
 import { type Counts, StateCluster, type Trial } from './state-cluster.ts';
 

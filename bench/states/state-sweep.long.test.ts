@@ -1,28 +1,22 @@
-// A sample of the sweep of states, and its canaries.
+// The canaries of the sweep of states.
 
 import { deepEqual, match } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
-import type { ClientCall } from '../../../src/redis/server-state/client-call.ts';
-import { installStepCounter } from '../step-counter.ts';
-import { constant } from '../sweep-case.ts';
+import { installStepCounter } from '../../sim/sweep/step-counter.ts';
+import { constant } from '../../sim/sweep/sweep-case.ts';
+import type { ClientCall } from '../../src/redis/server-state/client-call.ts';
 import { findException } from './exceptions.ts';
 
 // Most code runs too briefly here to repay the slowest tier of the compiler.
 setFlagsFromString('--no-turbofan');
 installStepCounter();
-const { COMMAND_INDEX } = await import('../../../src/server/resp/command-table.ts');
-const { CommandOrder } = await import('../../../src/server/resp/connection/command-order.ts');
+const { COMMAND_INDEX } = await import('../../src/server/resp/command-table.ts');
+const { CommandOrder } = await import('../../src/server/resp/connection/command-order.ts');
 const { compareStates, listComparisons } = await import('./comparisons.ts');
 const { StateSweep } = await import('./state-sweep.ts');
 const sweep = new StateSweep();
 const sample = listComparisons('quick').filter((each) => findException(each) === undefined);
-
-for (const [state, comparisons] of Map.groupBy(sample, (each) => each.state)) {
-  test(`no command costs much more ${state}`, async () => {
-    deepEqual(await sweep.runAll(comparisons), []);
-  });
-}
 
 /** Lets the handler of a command run as often as `countRuns` says. */
 function repeatHandler(t: TestContext, name: string, countRuns: (call: ClientCall) => number) {

@@ -2,19 +2,12 @@
 // docs/reference/limits.md.
 
 import type { Comparison } from './comparisons.ts';
-import type { Counts } from './state-cluster.ts';
 
 interface Exception {
   readonly commands: string;
   /** Matches the state of a comparison, followed by its description. */
   readonly state: RegExp;
   readonly reason: string;
-  /** The counts that may exceed the limit; all by default. */
-  readonly counts?: readonly (keyof Counts)[];
-  /** The error with which the command may give up. */
-  readonly error?: string;
-  /** Set if the measured cost depends on a race, so that some runs stay within the limit. */
-  readonly isOccasional?: boolean;
 }
 
 export const EXCEPTIONS: readonly Exception[] = [
@@ -32,14 +25,11 @@ export const EXCEPTIONS: readonly Exception[] = [
     commands: 'GET',
     state: /beside writers: commands/,
     reason: 'Each read settles the disagreement by itself.',
-    isOccasional: true,
   },
   {
     commands: 'SET, SETEX, PSETEX, KV.PUT',
     state: /on edited keys: bytes/,
     reason: 'The pages are freed.',
-    counts: ['steps', 'heapBytes'],
-    isOccasional: true,
   },
   {
     commands: 'GETEX',
@@ -50,7 +40,6 @@ export const EXCEPTIONS: readonly Exception[] = [
     commands: 'MOVE',
     state: /beside writers/,
     reason: 'It copies the key again after each change.',
-    error: 'TRYAGAIN the key changes too often',
   },
   {
     commands: 'BLPOP, BRPOP, BLMPOP, BLMOVE, BRPOPLPUSH, BZPOPMIN, BZPOPMAX, BZMPOP',

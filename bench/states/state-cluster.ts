@@ -3,16 +3,16 @@
 // n2 is the leader.
 
 import { ok } from 'node:assert/strict';
-import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
-import { HELD_MS_MAX } from '../../../src/log/leader/leadership/held-commit.ts';
-import type { RedisClient } from '../../cluster/redis-client.ts';
-import { RedisCluster } from '../../cluster/redis-cluster.ts';
-import { decideFirstTopology } from '../../runs/spread-keyspaces.ts';
-import { SimWorld } from '../../world/sim-host.ts';
-import { CaseRun } from '../case-run.ts';
-import { measureCost, type Totals } from '../cost-meter.ts';
-import { type Bindings, expand, parseActions, type SweepCase } from '../sweep-case.ts';
-import { SECOND_DATABASE } from '../sweep-cluster.ts';
+import type { RedisClient } from '../../sim/cluster/redis-client.ts';
+import { RedisCluster } from '../../sim/cluster/redis-cluster.ts';
+import { decideFirstTopology } from '../../sim/runs/spread-keyspaces.ts';
+import { CaseRun } from '../../sim/sweep/case-run.ts';
+import { measureCost, type Totals } from '../../sim/sweep/cost-meter.ts';
+import { type Bindings, expand, parseActions, type SweepCase } from '../../sim/sweep/sweep-case.ts';
+import { SECOND_DATABASE } from '../../sim/sweep/sweep-cluster.ts';
+import { SimWorld } from '../../sim/world/sim-host.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import { HELD_MS_MAX } from '../../src/log/leader/leadership/held-commit.ts';
 import { PreparedKeys } from './prepared-keys.ts';
 
 export interface Counts extends Totals {
