@@ -54,6 +54,17 @@ export class ByteInput {
     return this.#bytes[this.#at] as number;
   }
 
+  /** Returns a later byte without consuming it, or undefined if it has not arrived. */
+  byteAt(offset: number): number | undefined {
+    return this.#bytes[this.#at + offset];
+  }
+
+  /** Skips some bytes and reads the next `length` bytes, all of which must have arrived. */
+  takeArrived(skipped: number, length: number): Buffer {
+    this.#at += skipped;
+    return this.#next(length);
+  }
+
   /** Reads Latin-1 text up to and including the next line feed. Throws BAD_BYTES. */
   *line(bytesMax: number): Reading<string> {
     while (true) {

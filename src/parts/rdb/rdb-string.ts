@@ -32,6 +32,8 @@ function* readForm(input: ByteInput): Reading<StringForm> {
 
 /** Reads the next string. If it has more than `bytesMax` bytes, skips it and returns undefined. */
 export function* readString(input: ByteInput, bytesMax: number): Reading<Buffer | undefined> {
+  const short = takeShortString(input, bytesMax);
+  if (short !== undefined) return short;
   const form = yield* readForm(input);
   if (form.kind === 'integer') {
     return Buffer.from(String((yield* input.take(form.bytes)).readIntLE(0, form.bytes)));
@@ -45,6 +47,16 @@ export function* readString(input: ByteInput, bytesMax: number): Reading<Buffer 
   }
   const bytes = yield* input.take(stored);
   return form.kind === 'lzf' ? decompressLzf(bytes, form.length) : bytes;
+}
+
+/** Most strings are plain, short and have arrived, and then need no further generators. */
+function takeShortString(input: ByteInput, bytesMax: number): Buffer | undefined {
+  const first = input.byteAt(0);
+  if (first === undefined || first >= 128) return undefined;
+  const lengthBytes = first < 64 ? 1 : 2;
+  const length = first < 64 ? first : ((first & 63) << 8) | (input.byteAt(1) ?? 0);
+  const isReady = length <= bytesMax && lengthBytes + length <= input.left;
+  return isReady ? input.takeArrived(lengthBytes, length) : undefined;
 }
 
 export function* skipString(input: ByteInput): Reading<void> {

@@ -2,6 +2,7 @@
 // yields entries, collections, and unsupported keys, which Kvorum cannot store.
 
 import type { CollectionType } from '../../../base/data-types.ts';
+import { hasExpired } from '../../../base/expiry.ts';
 import type { Obstacle } from '../../../parts/rdb/value-input.ts';
 import type { CollectionPiece, Entry, MovedValue } from '../../../server/export-format/entries.ts';
 
@@ -34,6 +35,13 @@ export function isEntry(found: SourceItem): found is Entry {
 
 export function isUnsupportedKey(found: SourceItem): found is UnsupportedKey {
   return 'misfit' in found;
+}
+
+/** Returns whether all values of the key have expired. */
+export function isExpiredKey(found: SourceItem, nowMs: number): boolean {
+  return (isEntry(found) ? found.values : [found]).every((each) =>
+    hasExpired(each.expiresAt, nowMs),
+  );
 }
 
 /**

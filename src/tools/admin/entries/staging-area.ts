@@ -1,16 +1,13 @@
-// Holds the keys of a source in a temporary SQLite database until they are written. An import needs
-// look-ups by key: to replay an append-only file, to detect duplicate keys, to read a live server
-// only once, and to find the keys that only the target has. Keeping them on disk takes constant
-// memory, however large the source is. Collections have the same trees and pages as in a node.
+// Holds the keys of a source in a temporary database until they are written, which takes constant
+// memory however large the source is. Collections have the same trees and pages as in a node.
 //
-// SQLite creates the file when its cache is full, readable by the owner alone, and unlinks it at
-// once. So nothing is left behind, even if the process is killed.
+// Most imports only add keys and then read them in the order of their slots, so the keys go to a
+// sorter. Others need look-ups by key: to replay a log, or to find the keys that only the target
+// has. The first look-up moves the keys into an indexed table, where they stay.
 
 import { createHash } from 'node:crypto';
-import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
-import { deserialize, serialize } from 'node:v8';
-import type { CollectionType } from '../../../base/data-types.ts';
-import { badOption, KvorumError } from '../../../base/errors.ts';
+import { badOption } from '../../../base/errors.ts';
+import { SLOT_COUNT } from '../../../base/ids.ts';
 import type { StoredPages } from '../../../dynamo/protocol/execution.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import {
@@ -19,108 +16,84 @@ import {
   encodeEnvelope,
   NO_PAGES,
 } from '../../../parts/datatypes/envelope.ts';
-import {
-  isEntry,
-  isUnsupportedKey,
-  KEY_BYTES_MAX,
-  type MovedValue,
-  type SourceItem,
-} from './entry.ts';
+import { isExpiredKey, isUnsupportedKey, KEY_BYTES_MAX, type SourceItem } from './entry.ts';
+import { type KeyRecord, POSITIONS_PER_RANGE, RecordSorter } from './record-sorter.ts';
+import { decodeItem, encodeItem, type StagedItem } from './staged-item.ts';
+import { BYTES, type Row, TemporaryDatabase, toBuffer } from './temporary-database.ts';
 
-const CACHE_KIB = 64 * 1024;
 /**
  * Maximum number of source keyspaces. Redis has 16 databases by default, and a Kvorum cluster at
  * most 254 keyspaces.
  */
 const KEYSPACES_MAX = 16_384;
+const RANGES_PER_KEYSPACE = SLOT_COUNT / POSITIONS_PER_RANGE;
 
 /** The value is the last column, so that queries for other columns do not read its pages. */
-const SCHEMA = `
-  PRAGMA journal_mode = OFF;
-  PRAGMA cache_size = -${CACHE_KIB};
-  CREATE TABLE keys (
-    space INTEGER NOT NULL, slot INTEGER NOT NULL, key BLOB NOT NULL,
-    misfit TEXT, type TEXT, expiresAt INTEGER NOT NULL, line INTEGER NOT NULL,
-    extra BLOB, value BLOB,
-    UNIQUE (space, slot, key)
-  );
-  CREATE TABLE pages (
-    collection INTEGER NOT NULL, number INTEGER NOT NULL, value BLOB NOT NULL,
-    UNIQUE (collection, number)
-  );
-  BEGIN;`;
+const TABLES = [
+  'keys (position INTEGER, key BLOB, header BLOB, value BLOB, UNIQUE (position, key))',
+  'pages (collection INTEGER, number INTEGER, value BLOB, UNIQUE (collection, number))',
+];
+const BY_NAME = `position = ? AND key = ${BYTES}`;
+const BY_POSITIONS = 'position BETWEEN ? AND ?';
 
-/** Some versions of Node.js bind an empty buffer as NULL. */
-const KEY = "coalesce(?, x'')";
-const BY_NAME = `space = ? AND slot = ? AND key = ${KEY}`;
-
-interface Row {
-  readonly space: number;
-  readonly key: Uint8Array;
-  readonly misfit: string | null;
-  readonly type: CollectionType | null;
-  readonly expiresAt: number;
-  readonly line: number;
-  /** The serialized siblings of an entry, or whether an unsupported key may be empty. */
-  readonly extra: Uint8Array | null;
-  readonly value?: Uint8Array | null;
+export interface ListingOptions {
+  /** Without it, the values and envelopes may be left empty. */
+  readonly hasValues: boolean;
+  /** The only keyspace to list. */
+  readonly keyspace?: string;
+  /** Alternates between distant slots, so that consecutive keys go to different nodes. */
+  readonly isInterleaved?: boolean;
 }
 
 export class StagingArea {
-  readonly #database = new DatabaseSync('');
-  readonly #statements = new Map<string, StatementSync>();
-  /** Maps each keyspace to the id that its rows use, so that SWAPDB changes no row. */
+  readonly #database = new TemporaryDatabase();
+  /** Undefined once the keys are in the table. */
+  #sorter: RecordSorter | undefined = new RecordSorter(this.#database);
+  /** Maps each keyspace to the id in the positions of its keys, so that SWAPDB changes no key. */
   readonly #spaces = new Map<string, number>();
   #lastCollectionId: CollectionId = NO_PAGES;
 
   constructor() {
-    this.#database.exec(SCHEMA);
+    for (const table of TABLES) this.#database.query(`CREATE TABLE ${table}`);
   }
 
   /** Adds or replaces a key. `line` is its line in a text file. */
   put(found: SourceItem, line = 0): void {
-    const sql = `REPLACE INTO keys VALUES (?, ?, ${KEY}, ?, ?, ?, ?, ?, ?)`;
-    const name = this.#nameOf(found.keyspace, found.key);
-    if (isUnsupportedKey(found)) {
-      const mayBeEmpty = found.mayBeEmpty ? serialize(true) : null;
-      this.#query(sql, ...name, found.misfit, null, found.expiresAt, line, mayBeEmpty, null);
-      return;
-    }
-    if (!isEntry(found)) {
-      this.#query(sql, ...name, null, found.type, found.expiresAt, line, null, found.envelope);
-      return;
-    }
-    const [{ value, expiresAt }, ...siblings] = found.values as [MovedValue, ...MovedValue[]];
-    const extra = siblings.length === 0 ? null : serialize(siblings);
-    this.#query(sql, ...name, null, null, expiresAt, line, extra, value);
+    const { key, header, value } = encodeItem(found, line);
+    const position = this.#positionOf(found.keyspace, key);
+    const record = { position, key: shortenKey(key), header, value };
+    if (this.#sorter === undefined) this.#putRow(record);
+    else this.#sorter.add(record);
   }
 
-  get(keyspace: string, key: Buffer): SourceItem | undefined {
-    const row = this.#query(`SELECT * FROM keys WHERE ${BY_NAME}`, ...this.#nameOf(keyspace, key));
-    return row && toSourceItem(row, keyspace);
+  get(keyspace: string, key: Buffer): StagedItem | undefined {
+    const row = this.#queryKey('SELECT key, header, value', keyspace, key);
+    return row && decodeRow(keyspace, row);
   }
 
-  /** Like get(), but the newest value or the envelope is left empty. */
-  peek(keyspace: string, key: Buffer): (SourceItem & { readonly line: number }) | undefined {
-    const sql = `SELECT key, misfit, type, expiresAt, line, extra FROM keys WHERE ${BY_NAME}`;
-    const row = this.#query(sql, ...this.#nameOf(keyspace, key));
-    return row && { ...toSourceItem(row, keyspace), line: row.line };
+  /** Like get(), but the values or the envelope are left empty. */
+  peek(keyspace: string, key: Buffer): StagedItem | undefined {
+    const row = this.#queryKey('SELECT key, header', keyspace, key);
+    return row && decodeRow(keyspace, row);
   }
 
   delete(keyspace: string, key: Buffer): void {
-    this.#query(`DELETE FROM keys WHERE ${BY_NAME}`, ...this.#nameOf(keyspace, key));
+    this.#queryKey('DELETE', keyspace, key);
   }
 
   deleteByPrefix(keyspace: string, prefix: Buffer): void {
-    const sql = 'DELETE FROM keys WHERE space = ? AND hex(substr(key, 1, ?)) = upper(?)';
-    this.#query(sql, this.#spaceOf(keyspace), prefix.length, prefix.toString('hex'));
+    this.#buildIndex();
+    const sql = `DELETE FROM keys WHERE ${BY_POSITIONS} AND hex(substr(key, 1, ?)) = upper(?)`;
+    const positions = positionsOf(this.#spaceOf(keyspace));
+    this.#database.query(sql, ...positions, prefix.length, prefix.toString('hex'));
   }
 
   /** Deletes the keys in a range of slots, from one keyspace or from all. */
-  deleteSlots([first, last]: readonly [number, number], keyspace?: string): void {
-    const sql = 'DELETE FROM keys WHERE space = ? AND slot BETWEEN ? AND ?';
+  deleteSlots(slots: readonly [number, number], keyspace?: string): void {
+    this.#buildIndex();
+    const sql = `DELETE FROM keys WHERE ${BY_POSITIONS}`;
     const spaces = keyspace === undefined ? this.#spaces.values() : [this.#spaceOf(keyspace)];
-    for (const space of spaces) this.#query(sql, space, first, last);
+    for (const space of spaces) this.#database.query(sql, ...positionsOf(space, slots));
   }
 
   swap(a: string, b: string): void {
@@ -131,27 +104,60 @@ export class StagingArea {
 
   /** Returns the non-empty keyspaces. */
   keyspaces(): string[] {
-    const sql = 'SELECT space FROM keys WHERE space = ? LIMIT 1';
-    return [...this.#spaces].filter(([, id]) => this.#query(sql, id)).map(([keyspace]) => keyspace);
+    const sorted = this.#sorter && new Set(this.#sorter.listRanges().map(spaceOfRange));
+    const sql = `SELECT position FROM keys WHERE ${BY_POSITIONS} LIMIT 1`;
+    return [...this.#spaces]
+      .filter(([, space]) => sorted?.has(space) ?? this.#database.query(sql, ...positionsOf(space)))
+      .map(([keyspace]) => keyspace);
   }
 
-  /** Yields all keys. Without `hasValues` the newest value of each entry is left empty. */
-  *all({ hasValues }: { readonly hasValues: boolean }): Generator<SourceItem, void> {
+  /**
+   * Yields the keys of each keyspace, in the order of their slots and names. Meanwhile no key may
+   * be added, and the first look-up must not take place.
+   */
+  *all(options: ListingOptions): Generator<StagedItem, void> {
+    for (const keyspace of options.keyspace === undefined ? this.keyspaces() : [options.keyspace]) {
+      const first = this.#spaceOf(keyspace) * RANGES_PER_KEYSPACE;
+      const ranges = Array.from({ length: RANGES_PER_KEYSPACE }, (_, index) => {
+        return this.#listRange(keyspace, first + index, options);
+      });
+      if (options.isInterleaved) yield* interleave(ranges);
+      else for (const range of ranges) yield* range;
+    }
+  }
+
+  /**
+   * Yields each key that has replaced another, together with the first key of its name. The first
+   * look-up discards the replaced keys.
+   */
+  *listRepeatedKeys(): Generator<{ first: StagedItem; repeated: StagedItem }, void> {
+    const sorter = this.#sorter;
+    if (sorter === undefined) return;
     const names = new Map([...this.#spaces].map(([keyspace, space]) => [space, keyspace]));
-    const columns = hasValues ? '*' : 'space, key, misfit, type, expiresAt, extra';
-    for (const each of this.#prepare(`SELECT ${columns} FROM keys`).iterate()) {
-      const row = each as unknown as Row;
-      yield toSourceItem(row, names.get(row.space) as string);
+    for (const range of sorter.listRanges()) {
+      const keyspace = names.get(spaceOfRange(range)) as string;
+      let first: StagedItem | undefined;
+      for (const record of sorter.read(range, { hasValues: true })) {
+        if (first !== undefined) yield { first, repeated: decodeItem(keyspace, record) };
+        first = record.isReplaced ? (first ?? decodeItem(keyspace, record)) : undefined;
+      }
     }
   }
 
   /** Returns a key that is live in at least two of these keyspaces, if there is one. */
   findSharedKey(keyspaces: readonly string[], nowMs: number): Buffer | undefined {
+    this.#buildIndex();
+    const isLive = (found: SourceItem | undefined) => {
+      return found !== undefined && !isUnsupportedKey(found) && !isExpiredKey(found, nowMs);
+    };
     const spaces = keyspaces.map((keyspace) => this.#spaceOf(keyspace)).join();
-    const live = `space IN (${spaces}) AND misfit IS NULL AND expiresAt NOT BETWEEN 1 AND ?`;
-    const sql = `SELECT key FROM keys WHERE ${live} GROUP BY key HAVING count(*) > 1 LIMIT 1`;
-    const row = this.#query(sql, nowMs);
-    return row && toBuffer(row.key);
+    const sql = `SELECT key FROM keys WHERE position / ${SLOT_COUNT} IN (${spaces})
+      GROUP BY key HAVING count(*) > 1`;
+    for (const row of this.#database.iterate(sql)) {
+      const key = toBuffer(row.key);
+      if (keyspaces.filter((keyspace) => isLive(this.peek(keyspace, key))).length > 1) return key;
+    }
+    return undefined;
   }
 
   /**
@@ -161,13 +167,14 @@ export class StagingArea {
   pagesOf(known: CollectionId): StoredPages {
     const id = known === NO_PAGES ? ++this.#lastCollectionId : known;
     const byNumber = 'FROM pages WHERE collection = ? AND number = ?';
-    const free = (number: number) => void this.#query(`DELETE ${byNumber}`, id, number);
+    const free = (number: number) => void this.#database.query(`DELETE ${byNumber}`, id, number);
     return {
       id,
-      read: (number) => toBuffer(this.#query(`SELECT value ${byNumber}`, id, number)?.value),
+      read: (number) =>
+        toBuffer(this.#database.query(`SELECT value ${byNumber}`, id, number)?.value),
       prefetch: () => true,
       write: (number, page) =>
-        void this.#query(`REPLACE INTO pages VALUES (?, ?, ${KEY})`, id, number, page),
+        void this.#database.query(`REPLACE INTO pages VALUES (?, ?, ${BYTES})`, id, number, page),
       free,
       detach: free,
       moveTo: () => true,
@@ -178,7 +185,7 @@ export class StagingArea {
   copyCollection(envelope: Buffer): Buffer {
     const { id, head } = decodeEnvelope(envelope);
     const sql = 'INSERT INTO pages SELECT ?, number, value FROM pages WHERE collection = ?';
-    this.#query(sql, ++this.#lastCollectionId, id);
+    this.#database.query(sql, ++this.#lastCollectionId, id);
     return encodeEnvelope({ id: this.#lastCollectionId, head });
   }
 
@@ -186,8 +193,41 @@ export class StagingArea {
     this.#database.close();
   }
 
-  #nameOf(keyspace: string, key: Buffer): [space: number, slot: number, key: Buffer] {
-    return [this.#spaceOf(keyspace), slotOf(key), shortenKey(key)];
+  *#listRange(keyspace: string, range: number, options: ListingOptions): Generator<StagedItem> {
+    if (this.#sorter !== undefined) {
+      for (const record of this.#sorter.read(range, options)) {
+        if (!record.isReplaced) yield decodeItem(keyspace, record);
+      }
+      return;
+    }
+    const columns = options.hasValues ? 'key, header, value' : 'key, header';
+    const sql = `SELECT ${columns} FROM keys WHERE ${BY_POSITIONS} ORDER BY position, key`;
+    const first = range * POSITIONS_PER_RANGE;
+    for (const row of this.#database.iterate(sql, first, first + POSITIONS_PER_RANGE - 1)) {
+      yield decodeRow(keyspace, row);
+    }
+  }
+
+  #buildIndex(): void {
+    const sorter = this.#sorter;
+    if (sorter === undefined) return;
+    this.#sorter = undefined;
+    for (const record of sorter.drain()) this.#putRow(record);
+  }
+
+  #putRow({ position, key, header, value }: KeyRecord): void {
+    const sql = `REPLACE INTO keys VALUES (?, ${BYTES}, ?, ?)`;
+    this.#database.query(sql, position, key, header, value);
+  }
+
+  #queryKey(action: string, keyspace: string, key: Buffer): Row | undefined {
+    this.#buildIndex();
+    const sql = `${action} FROM keys WHERE ${BY_NAME}`;
+    return this.#database.query(sql, this.#positionOf(keyspace, key), shortenKey(key));
+  }
+
+  #positionOf(keyspace: string, key: Buffer): number {
+    return this.#spaceOf(keyspace) * SLOT_COUNT + slotOf(key);
   }
 
   #spaceOf(keyspace: string): number {
@@ -200,24 +240,18 @@ export class StagingArea {
     this.#spaces.set(keyspace, this.#spaces.size);
     return this.#spaces.size - 1;
   }
+}
 
-  #prepare(sql: string): StatementSync {
-    const statement = this.#statements.get(sql) ?? this.#database.prepare(sql);
-    this.#statements.set(sql, statement);
-    return statement;
-  }
+/** Returns the first and the last position of some slots of a keyspace. */
+function positionsOf(
+  space: number,
+  [first, last]: readonly [number, number] = [0, SLOT_COUNT - 1],
+): [number, number] {
+  return [space * SLOT_COUNT + first, space * SLOT_COUNT + Math.min(last, SLOT_COUNT - 1)];
+}
 
-  /** Runs a statement and returns its first row. Throws IO_ERROR. */
-  #query(sql: string, ...parameters: SQLInputValue[]): Row | undefined {
-    const statement = this.#prepare(sql);
-    try {
-      return statement.get(...parameters) as Row | undefined;
-    } catch (error) {
-      const message = 'cannot write the temporary copy of the source';
-      const fix = 'Nothing was changed. Set TMPDIR to a directory with room for all its data.';
-      throw new KvorumError('IO_ERROR', message, fix, error);
-    }
-  }
+function spaceOfRange(range: number): number {
+  return Math.floor(range / RANGES_PER_KEYSPACE);
 }
 
 const DIGEST_BYTES = 32;
@@ -232,18 +266,18 @@ function shortenKey(key: Buffer): Buffer {
   return Buffer.concat([key.subarray(0, KEY_BYTES_MAX), digest]);
 }
 
-function toSourceItem(row: Row, keyspace: string): SourceItem {
-  const { misfit, type, expiresAt } = row;
-  const key = toBuffer(row.key);
-  const extra: unknown = row.extra === null ? undefined : deserialize(row.extra);
-  if (misfit !== null) return { keyspace, key, misfit, expiresAt, mayBeEmpty: extra === true };
-  if (type !== null) return { keyspace, key, type, envelope: toBuffer(row.value), expiresAt };
-  const newest = { value: toBuffer(row.value), expiresAt };
-  return { keyspace, key, values: [newest, ...((extra ?? []) as MovedValue[])] };
+function decodeRow(keyspace: string, { key, header, value }: Row): StagedItem {
+  const encoded = { key: toBuffer(key), header: toBuffer(header), value: toBuffer(value) };
+  return decodeItem(keyspace, encoded);
 }
 
-const EMPTY = Buffer.alloc(0);
-
-function toBuffer(bytes: Uint8Array | null | undefined): Buffer {
-  return bytes?.length ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length) : EMPTY;
+function* interleave<Item>(sequences: readonly Iterator<Item>[]): Generator<Item, void> {
+  const unfinished = new Set(sequences);
+  while (unfinished.size > 0) {
+    for (const sequence of unfinished) {
+      const next = sequence.next();
+      if (next.done) unfinished.delete(sequence);
+      else yield next.value;
+    }
+  }
 }

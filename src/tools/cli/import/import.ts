@@ -6,14 +6,14 @@
 import { type Command, Option } from 'commander';
 import { badOption } from '../../../base/errors.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
-import type { Entry } from '../../admin/entries/entry.ts';
+import { type Entry, isExpiredKey } from '../../admin/entries/entry.ts';
 import { SourceContent } from '../../admin/entries/source-content.ts';
 import { readFileSource } from '../../admin/import/files/file-source.ts';
 import { type LiveSource, resolveAddress } from '../../admin/import/follow/source-primaries.ts';
 import { type NamedKey, readLiveSource } from '../../admin/import/live/redis-source.ts';
 import { prepareCollection } from '../../admin/import/target/collection-writer.ts';
 import { EntryWriter, type Outcome } from '../../admin/import/target/entry-writer.ts';
-import { ImportPlan, isExpiredKey } from '../../admin/import/target/import-plan.ts';
+import { ImportPlan } from '../../admin/import/target/import-plan.ts';
 import { ImportReport } from '../../admin/import/target/import-report.ts';
 import { ImportTarget } from '../../admin/import/target/import-target.ts';
 import { writeLibraries } from '../../admin/import/target/library-writer.ts';
@@ -238,7 +238,7 @@ async function writeKeys(job: Job, report: ImportReport, progress: Progress): Pr
   const writer = new EntryWriter(target, { overwrites, allowsLoss });
   const total = plan.importable + plan.unsupportedKeys.count;
   try {
-    for (const found of content.keys.all({ hasValues: true })) {
+    for (const found of content.keys.all({ hasValues: true, isInterleaved: true })) {
       const keyspace = plan.destinationOf(found.keyspace) ?? found.keyspace;
       const onDone = (outcome: Outcome) => {
         report.add(keyspace, found.key, outcome);

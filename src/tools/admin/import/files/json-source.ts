@@ -12,6 +12,7 @@ import { excerpt } from '../../entries/omissions.ts';
 import { PieceJoiner } from '../../entries/piece-joiner.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { stagedParts } from '../../entries/staged-collections.ts';
+import type { StagedItem } from '../../entries/staged-item.ts';
 import type { StagingArea } from '../../entries/staging-area.ts';
 import { FeedReplay } from './feed-replay.ts';
 import type { OpenInput } from './open-input.ts';
@@ -29,30 +30,40 @@ export async function readJson(input: OpenInput, content: SourceContent): Promis
     for (const object of splitter.split(piece)) {
       const { line } = object;
       // A feed in a pipe may never end, so parseEntry() rejects its header.
-      if (!content.mayBeCutOff && isHeader(object)) feed ??= new FeedReplay(content);
+      if (feed === undefined && !content.mayBeCutOff && isHeader(object)) {
+        checkRepeatedKeys(name, content);
+        feed = new FeedReplay(content);
+      }
       if (feed !== undefined) {
         feed.apply(object, `${name}:${line}`);
         continue;
       }
       const parsed = parseEntry(object, `${name}:${line}`);
       const found = 'parts' in parsed ? collections.add(parsed, `${name}:${line}`) : parsed;
-      if (found === undefined) continue;
-      const earlier = content.keys.peek(found.keyspace, found.key);
-      if (earlier === undefined) content.add(found, line);
-      else if (
-        isSame(content.keys, found, content.keys.get(found.keyspace, found.key) as SourceItem)
-      ) {
-        content.notes.add(`${name} repeats some entries exactly. Each is imported once.`);
-      } else {
-        const what = `the key ${excerpt(found.key)} is also in line ${earlier.line}`;
-        const fix = 'Nothing was written. Remove one of the two entries.';
-        throw badOption(`${name}:${line}: ${what}, with a different value or expiry`, fix);
-      }
+      if (found !== undefined) content.add(found, line);
     }
   }
   if (feed === undefined) splitter.end();
   else feed.end({ isInsideLine: splitter.isInsideObject });
   collections.end(name);
+  if (feed === undefined) checkRepeatedKeys(name, content);
+}
+
+/** Throws BAD_OPTION for the first line that contradicts an earlier line. */
+function checkRepeatedKeys(name: string, { keys, notes }: SourceContent): void {
+  let conflict: { first: StagedItem; repeated: StagedItem } | undefined;
+  for (const pair of keys.listRepeatedKeys()) {
+    if (isSame(keys, pair.first, pair.repeated)) {
+      notes.add(`${name} repeats some entries exactly. Each is imported once.`);
+    } else if (conflict === undefined || pair.repeated.line < conflict.repeated.line) {
+      conflict = pair;
+    }
+  }
+  if (conflict === undefined) return;
+  const { first, repeated } = conflict;
+  const what = `the key ${excerpt(first.key)} is also in line ${first.line}`;
+  const fix = 'Nothing was written. Remove one of the two entries.';
+  throw badOption(`${name}:${repeated.line}: ${what}, with a different value or expiry`, fix);
 }
 
 function isSame(staging: StagingArea, a: SourceItem, b: SourceItem): boolean {

@@ -1,14 +1,13 @@
 // Decides, before the first write, where each key of a source goes and which keys are left out.
 
+import type { CollectionType } from '../../../../base/data-types.ts';
 import { badOption, hasCode, KvorumError } from '../../../../base/errors.ts';
-import { hasExpired } from '../../../../base/expiry.ts';
 import {
-  isEntry,
+  isExpiredKey,
   isUnsupportedKey,
   KEY_BYTES_MAX,
   LONG_KEY,
   type SourceItem,
-  type StagedCollection,
 } from '../../entries/entry.ts';
 import { excerpt, Omissions } from '../../entries/omissions.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
@@ -32,12 +31,16 @@ export class ImportPlan {
   targetKeyspaces: readonly ListedKeyspace[] | undefined;
   /** Maps each source keyspace to its number of importable keys. */
   readonly counts = new Map<string, number>();
+  /** The size of all keys and values of the source. */
+  bytes = 0;
   /** The keys that cannot be imported. */
   readonly unsupportedKeys = new Omissions();
   /** The importable keys that would lose a detail; filled by findPartialKeys(). */
   readonly partialKeys = new Omissions();
   /** Maps each source keyspace to its target keyspace, if it has one. */
   readonly #destinations = new Map<string, string>();
+  /** The types of the collections in the source. */
+  readonly #types = new Set<CollectionType>();
   #isKeyspaceMissing = false;
 
   /**
@@ -55,6 +58,8 @@ export class ImportPlan {
     const nowMs = Date.now();
     for (const found of content.keys.all({ hasValues: false })) {
       const { keyspace, key } = found;
+      plan.bytes += found.sizeBytes;
+      if ('envelope' in found) plan.#types.add(found.type);
       const reason = plan.reasonToSkip(found);
       if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
       else if (!isExpiredKey(found, nowMs)) plan.unsupportedKeys.add(reason, key);
@@ -82,11 +87,13 @@ export class ImportPlan {
   /** Finds the collections that use a feature which the target lacks. */
   async findPartialKeys({ keys }: SourceContent, target: ImportTarget): Promise<void> {
     const features = new TargetFeatures(target);
-    for (const found of keys.all({ hasValues: false })) {
-      if (!('envelope' in found) || (await features.supportsFully(found.type))) continue;
+    const affected = new Set<CollectionType>();
+    for (const type of this.#types) if (!(await features.supportsFully(type))) affected.add(type);
+    if (affected.size === 0) return;
+    for (const found of keys.all({ hasValues: true })) {
+      if (!('envelope' in found) || !affected.has(found.type)) continue;
       if (this.reasonToSkip(found) !== undefined || isExpiredKey(found, Date.now())) continue;
-      const staged = keys.get(found.keyspace, found.key) as StagedCollection;
-      const { loss } = await features.adapt(prepareCollection(keys, staged));
+      const { loss } = await features.adapt(prepareCollection(keys, found));
       if (loss !== undefined) this.partialKeys.add(loss, found.key);
     }
   }
@@ -152,11 +159,4 @@ export class ImportPlan {
       throw badOption(`${what} of ${content.name}, which all go to keyspace ${name}`, fix);
     }
   }
-}
-
-/** Returns whether all values of the key have expired. */
-export function isExpiredKey(found: SourceItem, nowMs: number): boolean {
-  return (isEntry(found) ? found.values : [found]).every((each) =>
-    hasExpired(each.expiresAt, nowMs),
-  );
 }

@@ -2,12 +2,12 @@
 // include keys deleted from the source in between, but also keys that clients wrote to the target.
 // The two cannot be distinguished, so they are deleted only on request.
 
-import { isUnsupportedKey } from '../../entries/entry.ts';
+import { isExpiredKey, isUnsupportedKey } from '../../entries/entry.ts';
 import { Omissions } from '../../entries/omissions.ts';
 import { scanPages } from '../../entries/scan-pages.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { retryIfIndeterminate } from '../../retry.ts';
-import { type ImportPlan, isExpiredKey } from './import-plan.ts';
+import type { ImportPlan } from './import-plan.ts';
 import type { ImportTarget } from './import-target.ts';
 
 /** Limit for a search that only counts, so that a small import does not list a large cluster. */
