@@ -79,10 +79,15 @@ export class Backup {
    * Reads one chunk of a collection; see withCollections(). Rejects with BAD_BYTES or NO_ANSWER.
    */
   async chunk(keyspace: KeyspaceNumber, encodedCursor: Buffer): Promise<ChunkPortion> {
+    return await this.#pace(() => this.readChunk(keyspace, encodedCursor));
+  }
+
+  /** Like chunk(), but outside the budget of background work. */
+  async readChunk(keyspace: KeyspaceNumber, encodedCursor: Buffer): Promise<ChunkPortion> {
     const cursor = withToken(decodeCursor(encodedCursor), this.#context.random);
     const slot = slotOf(cursor.key);
     const command = { kind: 'pages', slot, task: { kind: 'copy', cursor } } as const;
-    const result = await this.#pace(() => this.#writers.runOnPages(keyspace, command));
+    const result = await this.#writers.runOnPages(keyspace, command);
     if (result.length === 0) return { parts: result, next: undefined };
     const r = new ByteReader(result);
     const next = r.bytes();

@@ -15,6 +15,8 @@ export interface ConsumerRecord {
   /** The lag at which the consumer is removed. */
   readonly retentionMs: number;
   readonly registeredMs: number;
+  /** Set if the consumer is a member that keeps its search indexes current. */
+  readonly isOfIndexes?: true | undefined;
 }
 
 /** Parses the field of an encoded topology. Throws BAD_BYTES. */

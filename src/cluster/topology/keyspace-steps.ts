@@ -104,13 +104,14 @@ export function findDependents(configured: readonly Keyspace[], keyspace: Keyspa
 }
 
 /**
- * Returns the next topology, in which the keyspace is dropped. It gets the replicas of keyspace 0
- * at once, so that it puts no constraint on the members.
+ * Returns the next topology, in which the keyspace and its search indexes are dropped. It gets the
+ * replicas of keyspace 0 at once, so that it puts no constraint on the members.
  */
 export function withoutKeyspace(topology: PlacedTopology, known: Keyspace): AgreedTopology {
   const keyspace = asDropped(asPlainDatabase(topology, known));
   const record = { keyspace, since: topology.epoch + 1, erasing: known.name };
-  return withRecord(withNextEpoch(topology), record, undefined);
+  const indexes = topology.indexes?.filter(({ database }) => database !== databaseOf(known));
+  return withRecord({ ...withNextEpoch(topology), ...(indexes && { indexes }) }, record, undefined);
 }
 
 /**

@@ -13,6 +13,7 @@ import { haveSameMembers } from '../../dynamo/ring/preference-list.ts';
 import { listKeysOf, ownersIn } from '../../dynamo/ring/ring.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
 import type { ConsumerRecord } from './consumer-records.ts';
+import type { IndexRecord } from './index-records.ts';
 import { copiesOf, type KeyspaceCopies } from './keyspace-copies.ts';
 import { applyRecords, type KeyspaceRecord, listDatabases } from './keyspace-records.ts';
 import { assignInitialOwners, Layout } from './layout.ts';
@@ -45,6 +46,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly definitions: readonly KeyspaceRecord[] | undefined;
   readonly closing: Closing | undefined;
   readonly consumers: readonly ConsumerRecord[] | undefined;
+  readonly indexes: readonly IndexRecord[] | undefined;
   /** All keyspaces as they are defined, by a record or else by the configuration. */
   readonly configured: readonly Keyspace[];
   /** All keyspaces with the N, R and W that the current layout serves. */
@@ -102,6 +104,7 @@ export class PlacedTopology implements AgreedTopology {
     this.wanted = topology.wanted;
     this.users = topology.users ?? [];
     this.consumers = topology.consumers;
+    this.indexes = topology.indexes;
     this.libraries = topology.libraries ?? [];
     this.release = topology.release ?? UNNUMBERED_RELEASE;
     this.hasTwoPhaseCommit = topology.hasTwoPhaseCommit;

@@ -581,6 +581,7 @@ function next(topology: AgreedTopology, change: Partial<AgreedTopology>): Agreed
   const optional = {
     ...(closing && { closing }),
     ...(topology.consumers && { consumers: topology.consumers }),
+    ...(topology.indexes && { indexes: topology.indexes }),
     ...(definitions && { definitions }),
   };
   const kept = { clusterId, copies, libraries, members, placement, users, voters, wanted };

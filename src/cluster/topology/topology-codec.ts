@@ -10,7 +10,8 @@
 //   definitions    [{ keyspace, since, erasing }, …]; see keyspace-codec.ts
 //   closing        { keyspaces, id, since }, during SWAPDB
 //   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
-//   consumers      [{ id, name, user, database, retentionMs, registeredMs }, …]
+//   consumers      [{ id, name, user, database, retentionMs, registeredMs, isOfIndexes }, …]
+//   indexes        [{ database, words }, …], one character per byte
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
 //   release        the cluster's release (base/release.ts), from 4 on
@@ -32,6 +33,7 @@ import type { DiskState } from '../../dynamo/protocol/disk-state.ts';
 import { type Copysets, ownersIn, type SlotAssignment } from '../../dynamo/ring/ring.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
 import { parseConsumers } from './consumer-records.ts';
+import { parseIndexes } from './index-records.ts';
 import { parseClosing, parsePins, parseRecords } from './keyspace-codec.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import {
@@ -79,6 +81,7 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
     nextHomes: moving?.homes,
     closing,
     consumers: topology.consumers,
+    indexes: topology.indexes,
     definitions,
     hasTwoPhaseCommit: topology.hasTwoPhaseCommit,
     quorums,
@@ -129,6 +132,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     ...parseRecords(json.definitions),
     ...parseClosing(json.closing),
     ...parseConsumers(json.consumers),
+    ...parseIndexes(json.indexes),
   };
   return { clusterId, epoch, members, placement, voters, wanted, copies, ...definitions };
 

@@ -31,6 +31,7 @@ import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { Member, SlotAssignment } from '../../dynamo/ring/ring.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
 import type { ConsumerRecord } from './consumer-records.ts';
+import type { IndexRecord } from './index-records.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import type { KeyspaceRecord, PinnedQuorums } from './keyspace-records.ts';
 
@@ -165,6 +166,8 @@ export interface AgreedTopology {
   readonly definitions?: readonly KeyspaceRecord[] | undefined;
   readonly closing?: Closing | undefined;
   readonly consumers?: readonly ConsumerRecord[] | undefined;
+  /** The search indexes. Undefined in a cluster that has never had any. */
+  readonly indexes?: readonly IndexRecord[] | undefined;
 }
 
 /** Two keyspaces in which no command starts, because they are being swapped (database-swap.ts). */

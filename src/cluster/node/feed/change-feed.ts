@@ -7,7 +7,6 @@
 import { crc32 } from '../../../base/checksum.ts';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
-import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
 import type { FeedRequest } from '../../../dynamo/protocol/messages/feed-messages.ts';
@@ -15,10 +14,17 @@ import type { RebuiltSlots } from '../../../dynamo/replication/repair/comparison
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { refuseAfterFailure } from '../transport/responder.ts';
 import { Consumers, type Registration } from './consumers.ts';
-import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
+import {
+  type Cursor,
+  createCursor,
+  formatCursor,
+  listPassedPositions,
+  parseCursor,
+} from './cursor.ts';
 import type { FeedContext, FeedDependencies } from './feed-context.ts';
 import { FeedMember, TOPOLOGY_CHANGING } from './feed-member.ts';
-import { FeedStep, type Selection, type StepEvent } from './feed-step.ts';
+import { FeedStep, readStates, type Selection, type StepEvent } from './feed-step.ts';
+import type { KeyEvent } from './key-events.ts';
 import { copyRemovals } from './removal-copy.ts';
 import { Retention } from './retention.ts';
 
@@ -38,7 +44,9 @@ const TOO_MANY_REQUESTS = new KvorumError(
   'Send one request at a time, and give each reader its own consumer name.',
 );
 
-export interface FeedRead extends Selection, Omit<Registration, 'database'> {
+export interface FeedReader extends Selection, Omit<Registration, 'database'> {}
+
+export interface FeedRead extends FeedReader {
   /** Undefined to make the consumer start over. */
   readonly cursor: string | undefined;
   readonly from: 'copy' | 'now';
@@ -96,6 +104,26 @@ export class ChangeFeed {
     }
   }
 
+  /**
+   * Runs one step at once, for a reader on this node, which repeats and acknowledges its steps
+   * itself. Without a cursor, it begins a copy. The last event has the next cursor. Rejects like
+   * read().
+   */
+  async *step(
+    reader: FeedReader,
+    cursor: Cursor | undefined,
+  ): AsyncGenerator<StepEvent | { readonly kind: 'position'; readonly cursor: Cursor }> {
+    const from = cursor ?? createCursor((await this.consumers.register(reader)).id, reader.prefix);
+    const step = await this.#createStep(reader, from);
+    yield* this.#readmitOnFailure(step.run(cursor === undefined));
+    yield { kind: 'position', cursor: step.cursor };
+  }
+
+  /** Yields the current state of each key, whether or not it has changed. Rejects like read(). */
+  readKeys(selection: Selection, keys: readonly Buffer[]): AsyncGenerator<KeyEvent> {
+    return this.#readmitOnFailure(readStates(this.#context, selection, keys));
+  }
+
   /** See Comparison.beforeRebuilt. */
   copyRemovals(rebuilt: RebuiltSlots): Promise<boolean> | undefined {
     if (this.retention.retainedSince(rebuilt.keyspace) === undefined) return undefined;
@@ -104,20 +132,7 @@ export class ChangeFeed {
 
   async *#start(request: FeedRead): AsyncGenerator<StepEvent, Cursor> {
     const { id } = await this.consumers.register(request);
-    const { cursor } = yield* this.#runStep(request, {
-      consumer: id,
-      prefixChecksum: crc32(request.prefix),
-      keyspace: 0 as KeyspaceNumber,
-      definedIn: 0,
-      flushed: [],
-      atMs: 0,
-      positions: new Map(),
-      lostMembers: [],
-      epoch: 0,
-      pass: undefined,
-      paced: [],
-      awaitsCollections: false,
-    });
+    const { cursor } = yield* this.#runStep(request, createCursor(id, request.prefix));
     this.#acknowledge(cursor, cursor.atMs);
     return cursor;
   }
@@ -155,17 +170,13 @@ export class ChangeFeed {
 
   /** Runs a step. Until its first event, a step that has no majority is tried again. */
   async *#runStep(request: FeedRead, cursor: Cursor): AsyncGenerator<StepEvent, StepResult> {
-    const { budget, clock, requestMs, view } = this.#context;
+    const { budget, clock, requestMs } = this.#context;
     await budget.turn('feed');
     const endMs = clock.monotonicMs() + requestMs;
     const isStart = request.cursor === undefined;
     for (let hasEvents = false; ; await sleep(clock, PASS_INTERVAL_MS)) {
       try {
-        // The members accept only this epoch, so they all retain removals for the consumer.
-        const { epoch } = view;
-        await this.consumers.resume(cursor.consumer, request);
-        if (view.epoch !== epoch || epoch < cursor.consumer) throw TOPOLOGY_CHANGING;
-        const step = new FeedStep(this.#context, request, cursor);
+        const step = await this.#createStep(request, cursor);
         if (isStart && request.from === 'now') await step.skipToNow();
         else {
           for await (const event of step.run(isStart)) {
@@ -182,13 +193,30 @@ export class ChangeFeed {
     }
   }
 
-  /** A consumer that is copying all keys needs no removal from before the copy. */
-  #acknowledge({ atMs, consumer, pass, positions }: Cursor, currentMs: number): void {
-    void this.consumers.acknowledge(consumer, {
-      atMs,
-      currentMs,
-      positions: pass?.isCopy ? pass.positions : positions,
-    });
+  /** Rejects with NO_ANSWER, and like Consumers.resume(). */
+  async #createStep(reader: FeedReader, cursor: Cursor): Promise<FeedStep> {
+    const { view } = this.#context;
+    // The members accept only this epoch, so they all retain removals for the consumer.
+    const { epoch } = view;
+    await this.consumers.resume(cursor.consumer, reader);
+    if (view.epoch !== epoch || epoch < cursor.consumer) throw TOPOLOGY_CHANGING;
+    return new FeedStep(this.#context, reader, cursor);
+  }
+
+  /** After a failure, the majority may need the members that were left out. */
+  async *#readmitOnFailure<Event>(events: AsyncIterable<Event>): AsyncGenerator<Event> {
+    try {
+      yield* events;
+    } catch (error) {
+      this.#context.timedOutMs.clear();
+      throw error;
+    }
+  }
+
+  #acknowledge(cursor: Cursor, currentMs: number): void {
+    const { atMs, consumer } = cursor;
+    const positions = listPassedPositions(cursor);
+    void this.consumers.acknowledge(consumer, { atMs, currentMs, positions });
   }
 
   async #send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse> {

@@ -1,7 +1,7 @@
-// Registers, lists and removes the consumers of changes: readers of the feed, and incremental
-// backups. While a consumer is in the topology, all nodes retain the removals that it has not
-// acknowledged (retention.ts). So only its removal from the topology frees the space of an absent
-// consumer, and its cursors then fail on every node.
+// Registers, lists and removes the consumers of changes: readers of the feed, search indexes, and
+// incremental backups. While a consumer is in the topology, all nodes retain the removals that it
+// has not acknowledged (retention.ts). So only its removal from the topology frees the space of an
+// absent consumer, and its cursors then fail on every node.
 
 import { assert } from '../../../base/assert.ts';
 import { badOption, KvorumError, messageOf } from '../../../base/errors.ts';
@@ -21,7 +21,8 @@ const UPKEEP_INTERVAL_MS = 15_000;
 /** After a start, consumers get this long to return, because the cluster may have been down. */
 export const START_GRACE_MS = 5 * 60_000;
 
-export interface Registration extends Pick<ConsumerRecord, 'name' | 'user' | 'database'> {
+export interface Registration
+  extends Pick<ConsumerRecord, 'name' | 'user' | 'database' | 'isOfIndexes'> {
   /** By default, that of the existing consumer, or a day. */
   readonly retentionMs?: number | undefined;
 }
@@ -219,19 +220,26 @@ function withConsumer(
 ): AgreedTopology {
   const { consumers = [] } = topology;
   const known = consumers.find(({ name }) => name === registration.name);
-  const readers = consumers.filter((each) => !isBackup(each));
+  const readers = consumers.filter(isReader);
   if (known !== undefined) checkSameUse(known, registration);
-  else if (!isBackup(registration) && readers.length >= READERS_MAX) {
+  else if (isReader(registration) && readers.length >= READERS_MAX) {
     const fix = 'Remove a consumer that is not needed; "kvorum status" lists them.';
     throw badOption(`a cluster can have at most ${READERS_MAX} consumers`, fix);
   }
-  const { name, user, database } = registration;
+  const { name, user, database, isOfIndexes } = registration;
   const retentionMs = Math.ceil(
     registration.retentionMs ?? known?.retentionMs ?? DEFAULT_RETENTION_MS,
   );
   if (retentionMs === known?.retentionMs) return topology;
   const next = withNextEpoch(topology);
-  const record = known ?? { id: next.epoch, name, user, database, registeredMs: Math.floor(nowMs) };
+  const record = known ?? {
+    id: next.epoch,
+    name,
+    user,
+    database,
+    registeredMs: Math.floor(nowMs),
+    ...(isOfIndexes && { isOfIndexes }),
+  };
   const others = consumers.filter((each) => each !== known);
   return { ...next, consumers: [...others, { ...record, retentionMs }] };
 }
@@ -239,6 +247,11 @@ function withConsumer(
 /** Only a backup consumes the changes of all keyspaces. */
 function isBackup({ database }: Registration): boolean {
   return database === undefined;
+}
+
+/** The consumers of indexes need no limit, because a member has at most one for each database. */
+function isReader(registration: Registration): boolean {
+  return !isBackup(registration) && !registration.isOfIndexes;
 }
 
 function checkSameUse(known: ConsumerRecord, { name, user, database }: Registration): void {

@@ -141,6 +141,32 @@ export function parseCursor(text: string): Cursor {
   throw badOption('the cursor is not a cursor of the change feed', fix);
 }
 
+/** Returns the cursor of a consumer that has read nothing. */
+export function createCursor(consumer: number, prefix: Buffer): Cursor {
+  return {
+    consumer,
+    prefixChecksum: crc32(prefix),
+    keyspace: 0 as KeyspaceNumber,
+    definedIn: 0,
+    flushed: [],
+    atMs: 0,
+    positions: new Map(),
+    lostMembers: [],
+    epoch: 0,
+    pass: undefined,
+    paced: [],
+    awaitsCollections: false,
+  };
+}
+
+/**
+ * Returns the positions up to which a cursor needs no removals. A consumer that is copying all keys
+ * needs no removal from before the copy.
+ */
+export function listPassedPositions({ pass, positions }: Cursor): Positions {
+  return pass?.isCopy ? pass.positions : positions;
+}
+
 /** Returns the cursor after a pass has reached the end of the keyspace. */
 export function withFinishedPass(
   cursor: Cursor,

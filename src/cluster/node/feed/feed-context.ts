@@ -18,7 +18,10 @@ export interface FeedDependencies {
   /** The node, which is not fully constructed before it opens. */
   readonly node: {
     readonly changeTopology: Controller['change'];
-    readonly backup: { chunk(keyspace: KeyspaceNumber, cursor: Buffer): Promise<ChunkPortion> };
+    readonly backup: Record<
+      'chunk' | 'readChunk',
+      (keyspace: KeyspaceNumber, cursor: Buffer) => Promise<ChunkPortion>
+    >;
   };
 }
 

@@ -5,11 +5,12 @@
 //
 // A step that fails changes no cursor. Its events are valid states, and will be sent again.
 
+import { assert } from '../../../base/assert.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
-import type { ListedChanges, SlotKey } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { ListedChanges } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { mayHaveLostHistory } from '../../topology/disk-histories.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';
@@ -18,7 +19,7 @@ import { CollectionPace } from './collection-pace.ts';
 import { cursorExpired } from './consumers.ts';
 import { type Cursor, type Membership, type Pass, withFinishedPass } from './cursor.ts';
 import type { FeedContext } from './feed-context.ts';
-import { type KeyEvent, KeyEvents } from './key-events.ts';
+import { type KeyEvent, KeyEvents, type ValueSelection } from './key-events.ts';
 import { readMonotonically } from './monotonic-read.ts';
 import { Participants } from './participants.ts';
 
@@ -33,10 +34,9 @@ export type ResetReason = 'start' | 'flush' | 'swap' | 'data-loss';
 export type StepEvent = KeyEvent | { readonly kind: 'reset'; readonly reason: ResetReason };
 
 /** What a consumer wants to see. */
-export interface Selection {
+export interface Selection extends ValueSelection {
   readonly database: number;
   readonly prefix: Buffer;
-  readonly hasValues: boolean;
   mayRead(key: Buffer): boolean;
 }
 
@@ -78,17 +78,17 @@ export class FeedStep {
     const { listing, reason } = await this.#listOrReset(isStart);
     if (reason !== undefined) yield { kind: 'reset', reason };
     const pass = this.cursor.pass ?? this.#beginPass(listing, reason !== undefined);
-    const { hasValues, mayRead } = this.#selection;
+    const { mayRead } = this.#selection;
     const pace = new CollectionPace(this.cursor.paced, this.#beganMs);
     const createEvents = () =>
-      new KeyEvents(this.#participants, { hasValues, hasDeletes: !pass.isCopy, pace });
-    const stop = yield* this.#emit(
+      new KeyEvents(this.#participants, this.#selection, { hasDeletes: !pass.isCopy, pace });
+    const stop = yield* emit(
       createEvents(),
       listing.keys.filter(({ key }) => mayRead(key)),
     );
     for (const key of pace.listDue()) if (!mayRead(key)) pace.forget(key);
-    const due = pace.listDue().map((key) => ({ slot: slotOf(key), key, reporters: [] }));
-    yield* this.#emit(createEvents(), due);
+    const due = pace.listDue().map(toChangedKey);
+    yield* emit(createEvents(), due);
 
     const { members } = this.#participants;
     const positions = new Map([...pass.positions].filter(([member]) => members.has(member)));
@@ -171,23 +171,43 @@ export class FeedStep {
   #finishPass(pass: Pass): void {
     this.cursor = withFinishedPass(this.cursor, pass, this.#membership);
   }
+}
 
-  /** Yields the events of the keys. Returns the last key if the step is full before their end. */
-  async *#emit(
-    events: KeyEvents,
-    keys: readonly ChangedKey[],
-  ): AsyncGenerator<KeyEvent, SlotKey | undefined> {
-    for (let done = 0, count = FIRST_READ_KEYS; done < keys.length; ) {
-      const states = await readMonotonically(this.#participants, keys.slice(done, done + count));
-      for (const [index, state] of states.entries()) {
-        yield* events.of(states, index);
-        done += 1;
-        if (events.bytes >= STEP_BYTES) return state;
-      }
-      count = Math.min(2 * states.length, LISTED_KEYS_MAX);
-    }
-    return undefined;
+/** Yields one `key` event for each key, in order. The selection must be urgent. */
+export async function* readStates(
+  context: FeedContext,
+  selection: Selection,
+  keys: readonly Buffer[],
+): AsyncGenerator<KeyEvent> {
+  assert(selection.isUrgent === true, 'no collection of the selection pauses');
+  const { number } = findKeyspace(context.map.topology.served, String(selection.database));
+  const participants = new Participants(context, number, undefined);
+  const options = { hasDeletes: true, pace: new CollectionPace([], 0) };
+  for (let unread = keys.map(toChangedKey); unread.length > 0; ) {
+    const stop = yield* emit(new KeyEvents(participants, selection, options), unread);
+    unread = stop === undefined ? [] : unread.slice(unread.indexOf(stop) + 1);
   }
+}
+
+/** Yields the events of the keys. Returns the last key if the step is full before their end. */
+async function* emit(
+  events: KeyEvents,
+  keys: readonly ChangedKey[],
+): AsyncGenerator<KeyEvent, ChangedKey | undefined> {
+  for (let done = 0, count = FIRST_READ_KEYS; done < keys.length; ) {
+    const states = await readMonotonically(events.participants, keys.slice(done, done + count));
+    for (const index of states.keys()) {
+      yield* events.of(states, index);
+      if (events.bytes >= STEP_BYTES) return keys[done];
+      done += 1;
+    }
+    count = Math.min(2 * states.length, LISTED_KEYS_MAX);
+  }
+  return undefined;
+}
+
+function toChangedKey(key: Buffer): ChangedKey {
+  return { slot: slotOf(key), key, reporters: [] };
 }
 
 function releasedMsOf({ replies }: ChangeListing): number {

@@ -6,6 +6,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import { STUB_EXPIRY } from '../../../dynamo/causality/stub.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
 import {
+  CHUNK_BYTES,
   type Chunk,
   type ChunkValue,
   encodeCursor,
@@ -31,8 +32,8 @@ export type KeyEvent =
   /** Pages of the collection in the next `key` event. */
   | { readonly kind: 'pages'; readonly pages: Chunk['pages'] };
 
-/** Number of collections whose first chunks are fetched at once. Most have no further chunk. */
-const FETCHED_AT_ONCE = 16;
+/** Limits the collections whose first chunks are fetched at once. Most have no further chunk. */
+const FETCHED_AT_ONCE = { count: 256, bytes: 2 * 1024 * 1024 };
 
 const INTERRUPTED = new KvorumError(
   'NO_ANSWER',
@@ -46,8 +47,15 @@ const NOT_ASSEMBLED = new KvorumError(
   'Try again with the same cursor.',
 );
 
-export interface EventOptions {
+export interface ValueSelection {
   readonly hasValues: boolean;
+  /** Of a value that fails this test, the consumer gets no pages and no siblings. */
+  readonly isWanted?: (newest: ChunkValue) => boolean;
+  /** Set if a client waits for the events. Collections are then read without any pause. */
+  readonly isUrgent?: boolean;
+}
+
+export interface EventOptions {
   readonly hasDeletes: boolean;
   readonly pace: CollectionPace;
 }
@@ -55,13 +63,15 @@ export interface EventOptions {
 export class KeyEvents {
   /** The size of the keys, values and pages of all events so far. */
   bytes = 0;
-  readonly #participants: Participants;
+  readonly participants: Participants;
+  readonly #selection: ValueSelection;
   readonly #options: EventOptions;
   readonly #nowMs: number;
   readonly #firstChunks = new Map<KeyState, ChunkPortion>();
 
-  constructor(participants: Participants, options: EventOptions) {
-    this.#participants = participants;
+  constructor(participants: Participants, selection: ValueSelection, options: EventOptions) {
+    this.#selection = selection;
+    this.participants = participants;
     this.#options = options;
     // A wrong expiry would never be corrected, so the clock of one node does not decide it.
     this.#nowMs = Math.max(STUB_EXPIRY + 1, participants.context.view.erasableMs());
@@ -81,12 +91,17 @@ export class KeyEvents {
   #needsPages({ object }: KeyState): boolean {
     if (hasPagedSibling(object, this.#nowMs)) return false;
     const [newest] = visibleSiblings(object, this.#nowMs);
-    return this.#options.hasValues && newest !== undefined && idOf(newest) !== NO_PAGES;
+    return newest !== undefined && idOf(newest) !== NO_PAGES && this.#needsValue(newest);
+  }
+
+  #needsValue(newest: ChunkValue): boolean {
+    const { hasValues, isWanted } = this.#selection;
+    return hasValues && (isWanted?.(newest) ?? true);
   }
 
   /** Returns the object with the bytes of its paged strings. */
   async #assemble({ slot, key, object }: KeyState) {
-    const { context, scope } = this.#participants;
+    const { context, scope } = this.participants;
     const whole = await new StringAssembly(context, object, {
       keyspace: context.view.keyspace(scope.keyspace, slot),
       at: { keyspace: scope.keyspace, slot, key },
@@ -99,9 +114,12 @@ export class KeyEvents {
 
   async #valuesOf(state: KeyState): Promise<readonly ChunkValue[]> {
     const { slot, key } = state;
-    const needsAssembly = this.#options.hasValues && hasPagedSibling(state.object, this.#nowMs);
+    const { hasValues, isWanted } = this.#selection;
+    const [newest] = visibleSiblings(state.object, this.#nowMs);
+    if (newest !== undefined && isWanted?.(newest) === false) return [newest];
+    const needsAssembly = hasValues && hasPagedSibling(state.object, this.#nowMs);
     const object = needsAssembly ? await this.#assemble(state) : state.object;
-    const { context, scope } = this.#participants;
+    const { context, scope } = this.participants;
     const live = visibleSiblings(object, this.#nowMs);
     if (live.length === 0 || live[0]?.isCollection) return live.slice(0, 1);
     const strings = live.filter(({ isCollection }) => !isCollection);
@@ -114,16 +132,24 @@ export class KeyEvents {
     const wanted = states
       .values()
       .filter((state) => this.#needsPages(state) && !this.#options.pace.defer(state.key));
-    const fetches = wanted.take(FETCHED_AT_ONCE).map(async (state) => {
+    const fetches: Promise<unknown>[] = [];
+    let bytes = 0;
+    for (const state of wanted.take(FETCHED_AT_ONCE.count)) {
       const start = encodeCursor({ key: state.key, token: 0, unread: [] });
-      this.#firstChunks.set(state, await this.#fetchChunk(start));
-    });
+      fetches.push(this.#fetchChunk(start).then((chunk) => this.#firstChunks.set(state, chunk)));
+      const [head] = visibleSiblings(state.object, this.#nowMs);
+      bytes += Math.min(CHUNK_BYTES, sizeOfValue(head as ChunkValue));
+      if (bytes >= FETCHED_AT_ONCE.bytes) break;
+    }
     await Promise.all(fetches);
   }
 
   #fetchChunk(cursor: Buffer): Promise<ChunkPortion> {
-    const { context, scope } = this.#participants;
-    return context.node.backup.chunk(scope.keyspace, cursor);
+    const { context, scope } = this.participants;
+    const { backup } = context.node;
+    return this.#selection.isUrgent
+      ? backup.readChunk(scope.keyspace, cursor)
+      : backup.chunk(scope.keyspace, cursor);
   }
 
   async *#readCollection(state: KeyState): AsyncGenerator<KeyEvent> {
@@ -154,7 +180,7 @@ export class KeyEvents {
    * expired or has lost its pages to a flush.
    */
   async *#readReplaced(before: KeyState, found: ChunkValue | undefined): AsyncGenerator<KeyEvent> {
-    const [state] = (await readMonotonically(this.#participants, [before])) as [KeyState];
+    const [state] = (await readMonotonically(this.participants, [before])) as [KeyState];
     if (!descends(before.object.context, state.object.context)) yield* this.of([state], 0);
     else if (found === undefined) yield* this.#finish(state.key, [], 0);
     else throw INTERRUPTED;
@@ -164,6 +190,7 @@ export class KeyEvents {
     const { hasDeletes, pace } = this.#options;
     this.bytes += values.reduce((sum, { value }) => sum + value.length, key.length + pageBytes);
     if (values.length > 0 || hasDeletes) yield { kind: 'key', key, values };
-    pace.noteSent(key, { pageBytes, sentMs: Math.floor(this.#participants.context.view.wallMs()) });
+    if (this.#selection.isUrgent) return;
+    pace.noteSent(key, { pageBytes, sentMs: Math.floor(this.participants.context.view.wallMs()) });
   }
 }

@@ -98,8 +98,8 @@ export class ForeignClusters {
 
   /** Whether this node stores any keys, users or functions. */
   hasData(): boolean {
-    const { libraries, users } = this.#dependencies.map.topology;
-    return users.length > 0 || libraries.length > 0 || this.hasKeys();
+    const { indexes = [], libraries, users } = this.#dependencies.map.topology;
+    return users.length + libraries.length + indexes.length > 0 || this.hasKeys();
   }
 
   hasKeys(): boolean {

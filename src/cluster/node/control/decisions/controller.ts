@@ -224,6 +224,12 @@ export class Controller {
     }
   }
 
+  /** Adopts the latest topology that any live member has. Never rejects. */
+  async fetchLatest(): Promise<void> {
+    const { map } = this.#dependencies;
+    await this.#pollStates(map.present.filter((member) => map.isAlive(member)));
+  }
+
   /**
    * Installs a topology that the voters have not decided, because a majority of them is lost. It
    * appoints new voters from the members that respond. Only an operator can know that the others
@@ -436,7 +442,9 @@ export class Controller {
    * busy for a few milliseconds, so nodes get it one at a time and requests find the others free.
    * The newest members come first, because they take over slots.
    */
-  async #pollStates(): Promise<ReadonlyMap<MemberIndex, TopologyReply>> {
+  async #pollStates(
+    members = this.#dependencies.map.present,
+  ): Promise<ReadonlyMap<MemberIndex, TopologyReply>> {
     const { sendRequest, learner, map } = this.#dependencies;
     const states = new Map<MemberIndex, TopologyReply>();
     const { epoch } = map;
@@ -447,7 +455,7 @@ export class Controller {
       states.set(member, response);
       if (response.topology !== undefined) learner.adopt(response.topology);
     };
-    const exchanges = map.present.toReversed().map((member) => {
+    const exchanges = members.toReversed().map((member) => {
       if (map.gossip.heartbeat(member).epoch >= epoch) return exchange(member);
       if (!map.isAlive(member)) return exchange(member, learner.encoded);
       const queuedExchange = previousExchange.then(() => exchange(member, learner.encoded));
