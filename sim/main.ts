@@ -19,9 +19,9 @@
 //   npm run sim -- --routine            only routine events, which no client may notice
 //   npm run sim -- --routine --events join,pause
 //   npm run sim -- --raft               random schedules of the Raft model, on one core
-//   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
-//                                       seeds (40) must notice it
-//   npm run sim -- --mutants --write    also records in mutants/killers.json what noticed it
+//   npm run sim -- --mutants            puts each known bug into the code; a test must notice it.
+//                                       If none does, it looks for a seed that shows the bug
+//   npm run sim -- --mutants --write    also records in mutants/killers.json which test did
 //   npm run sim -- --refresh            the same, only for killers that are missing or may be stale
 //   npm run sim -- --mutant NAME        one known bug; --test FILE proposes a directed test
 
@@ -30,10 +30,10 @@ import { Command, Option } from 'commander';
 import { messageOf } from '../src/base/errors.ts';
 import { formatCounterexample } from './models/model-search.ts';
 import { searchRandomly } from './models/raft/random-search.ts';
-import { describeKiller, mayBeStale, readKillers, writeKillers } from './mutants/killers.ts';
+import { mayBeStale, readKillers, writeKillers } from './mutants/killers.ts';
 import type { Mutant } from './mutants/mutant.ts';
 import { MUTANTS, mutantNamed } from './mutants/mutants.ts';
-import { huntMutant, workerRequestFor } from './runs/mutant-hunt.ts';
+import { findDetectingSeed, findKiller, workerRequestFor } from './runs/mutant-hunt.ts';
 import { POWER_CUTS } from './runs/power-cuts.ts';
 import type { Report } from './runs/scenario.ts';
 import { formatReportLine, Tally } from './runs/tally.ts';
@@ -242,15 +242,20 @@ async function tryMutant(mutant: Mutant): Promise<boolean> {
   };
   const recorded = readKillers().get(mutant.name);
   try {
-    const hunt = { recorded, file: options.test, fromSeed: huntsFrom, seedsMax: count };
-    const killer = await huntMutant(mutant, hunt);
-    if (killer === undefined) print('SURVIVED');
-    else print(`${describeKiller(killer)}${killer === recorded ? '' : ' (new)'}`);
-    if (killer !== undefined && (options.write || options.refresh)) {
+    const killer = await findKiller(mutant, { recorded, file: options.test });
+    if (killer === undefined) {
+      const found = await findDetectingSeed(mutant, { fromSeed: huntsFrom, seedsMax: count });
+      const hint =
+        found === undefined ? '' : ` the tests; seed ${found.seed} finds "${found.oracle}"`;
+      print(`SURVIVED${hint}`);
+      return false;
+    }
+    print(`${killer.file}${killer === recorded ? '' : ' (new)'}`);
+    if (options.write || options.refresh) {
       const known = [...readKillers()].filter(([name]) => MUTANTS.some((m) => m.name === name));
       writeKillers(new Map([...known, [mutant.name, killer]]));
     }
-    return killer !== undefined;
+    return true;
   } catch (error) {
     print(`FAILED: ${messageOf(error)}`);
     return false;

@@ -1,7 +1,7 @@
 // A mutant is a known bug that is injected into the product to see whether the simulator detects
 // it. It is a text replacement in one file, applied when the file is loaded, so the product needs
 // no test switches. mutants.test.ts checks that each mutant's target text still exists, and
-// killers.json records which test or seed kills each mutant.
+// killers.json records which test kills each mutant.
 //
 // A surviving mutant shows that an oracle is incomplete, or that no seed reaches the code. A mutant
 // must follow each change of its code, so only the pure cores and the guarantees have mutants.
@@ -18,10 +18,7 @@ export interface Mutant {
   /** The source text to replace. It must occur exactly once in the file. */
   readonly text: string;
   readonly becomes: string;
-  /**
-   * Makes the mutant the canary of an oracle: only a seed with a matching finding counts as its
-   * killer.
-   */
+  /** Makes the mutant the canary of an oracle: some seed must yield a matching finding. */
   readonly oracle?: RegExp;
   /** Whether the mutant is tested with short-run.ts, which ignores `faultProfile` and `load`. */
   readonly isShort?: boolean;

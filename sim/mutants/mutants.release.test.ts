@@ -1,13 +1,12 @@
-// Every mutant must be killed. mutants.long.test.ts tries the canaries among them.
+// Every mutant must be killed by its directed test.
 
 import { availableParallelism } from 'node:os';
 import { describe, it } from 'node:test';
 import { expectKilled } from './expect-killed.ts';
-import { isCanary } from './mutant.ts';
 import { MUTANTS } from './mutants.ts';
 
 describe('the mutants are killed', { concurrency: availableParallelism() }, () => {
-  for (const mutant of MUTANTS.filter((each) => !isCanary(each))) {
-    it(mutant.name, (t) => expectKilled(t, mutant));
+  for (const mutant of MUTANTS) {
+    it(mutant.name, () => expectKilled(mutant));
   }
 });

@@ -37,8 +37,7 @@ test('every mutant has a recorded killer', () => {
 
 test('killers.json refers only to existing mutants and test files', () => {
   const stale = [...readKillers()].filter(([name, killer]) => {
-    const hasFile =
-      'seed' in killer || existsSync(new URL(`../../${killer.file}`, import.meta.url));
+    const hasFile = existsSync(new URL(`../../${killer.file}`, import.meta.url));
     return !hasFile || !MUTANTS.some((mutant) => mutant.name === name);
   });
   assert.deepEqual(stale, [], 'update it: npm run sim -- --refresh');

@@ -1,15 +1,9 @@
-// Finds a test or seed that kills a mutant. A directed test is preferred to a seed, because every
-// change of the wire protocol changes what a seed does. The search order is:
-//
-//   1. the killer that the table records
-//   2. the other tests of its file, and the tests beside the mutated file
-//   3. seeds
-//
-// A new killer counts only if it passes without the mutant.
+// Finds the test that kills a mutant, or a seed whose run detects it. A new killer counts only if
+// it passes without the mutant.
 
 import { existsSync } from 'node:fs';
 import { onlyFaults } from '../faults/fault-profile.ts';
-import type { Killer, SeedKiller, TestKiller } from '../mutants/killers.ts';
+import type { Killer } from '../mutants/killers.ts';
 import type { Mutant } from '../mutants/mutant.ts';
 import { firstFailure } from './test-run.ts';
 import type { WorkerRequest } from './worker.ts';
@@ -20,41 +14,40 @@ const CANARY_FAULTS_MS = 500;
 
 export interface HuntOptions {
   readonly recorded?: Killer | undefined;
-  /** A test file to try before all other tests and seeds. */
+  /** A test file to try before all other tests. */
   readonly file?: string | undefined;
+}
+
+export interface SeedRange {
   readonly fromSeed: number;
   readonly seedsMax: number;
 }
 
+export interface Detection {
+  readonly seed: number;
+  /** The prefix of the violation that the oracle reports. */
+  readonly oracle: string;
+}
+
 /**
- * Resolves with the killer, or with undefined if the mutant survives. Rejects if the killer also
- * fails without the mutant.
+ * Tries the recorded killer, the other tests of its file, and the tests beside the mutated file.
+ * Resolves with undefined if the mutant survives them.
  */
-export async function huntMutant(mutant: Mutant, options: HuntOptions) {
-  const { recorded, file, fromSeed, seedsMax } = options;
+export async function findKiller(mutant: Mutant, { recorded, file }: HuntOptions) {
   if (file === undefined && recorded && (await isKilledBy(mutant, recorded))) return recorded;
-  if (mutant.oracle === undefined) {
-    const beside = mutant.file.replace(/\.ts$/, '.test.ts');
-    const before = recorded && 'file' in recorded ? recorded.file : undefined;
-    for (const each of new Set([file, before, beside])) {
-      const killer = each === undefined ? undefined : await huntInTests(mutant, each);
-      if (killer !== undefined) return killer;
-    }
+  const beside = mutant.file.replace(/\.ts$/, '.test.ts');
+  for (const each of new Set([file, recorded?.file, beside])) {
+    const killer = each === undefined ? undefined : await huntInTests(mutant, each);
+    if (killer !== undefined) return killer;
   }
-  const seeds = Array.from({ length: seedsMax }, (_, n) => fromSeed + n);
-  const killer = await firstKillingSeed(mutant, seeds);
-  if (killer === undefined) return undefined;
-  const [falseAlarm] = await findingsOf(killer.seed, workerRequestFor(mutant));
-  if (falseAlarm === undefined) return killer;
-  throw new Error(`seed ${killer.seed} fails without the mutant too: ${falseAlarm}`);
+  return undefined;
 }
 
 export async function isKilledBy(mutant: Mutant, killer: Killer): Promise<boolean> {
-  if ('seed' in killer) return (await firstKillingSeed(mutant, [killer.seed])) !== undefined;
   return (await firstFailure({ ...killer, mutant: mutant.name })) === killer.test;
 }
 
-async function huntInTests(mutant: Mutant, file: string): Promise<TestKiller | undefined> {
+async function huntInTests(mutant: Mutant, file: string): Promise<Killer | undefined> {
   if (!existsSync(new URL(`../../${file}`, import.meta.url))) return undefined;
   const test = await firstFailure({ file, mutant: mutant.name });
   if (test === undefined) return undefined;
@@ -63,31 +56,22 @@ async function huntInTests(mutant: Mutant, file: string): Promise<TestKiller | u
 }
 
 /** Runs the seeds in order in one process, so the result does not depend on the machine. */
-async function firstKillingSeed(mutant: Mutant, seeds: readonly number[]) {
-  const left = [...seeds];
-  let killer: SeedKiller | undefined;
+export async function findDetectingSeed(mutant: Mutant, { fromSeed, seedsMax }: SeedRange) {
+  const left = Array.from({ length: seedsMax }, (_, n) => fromSeed + n);
+  let detection: Detection | undefined;
   await runWorkers(
     {
       order: { ...workerRequestFor(mutant), mutant: mutant.name },
-      take: () => (killer === undefined ? left.shift() : undefined),
+      take: () => (detection === undefined ? left.shift() : undefined),
       done: ({ seed, findings }) => {
         const finding = findings.find((each) => mutant.oracle?.test(each) ?? true);
-        if (finding !== undefined) killer = { seed, oracle: finding.split(/[:\n]/)[0] as string };
+        if (finding !== undefined)
+          detection = { seed, oracle: finding.split(/[:\n]/)[0] as string };
       },
     },
     1,
   );
-  return killer;
-}
-
-async function findingsOf(seed: number, order: WorkerRequest): Promise<readonly string[]> {
-  const seeds = [seed];
-  const findings: string[] = [];
-  await runWorkers(
-    { order, take: () => seeds.pop(), done: (report) => findings.push(...report.findings) },
-    1,
-  );
-  return findings;
+  return detection;
 }
 
 /** Returns the worker options for the kind of run that should detect the mutant. */
