@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { silentLog } from '../../base/host/node-log.ts';
 import { JOB_OPEN_FILES_MAX, OPEN_FILES_MAX } from '../../parts/storage/files/open-files.ts';
-import { countConnectionFiles, OpenFiles } from './open-files.ts';
+import { computeConnectionLimit, OpenFiles } from './open-files.ts';
 
 async function startOpenFiles(t: TestContext, limit: number) {
   const dataDirectory = await mkdtemp(join(tmpdir(), 'kvorum-open-files-'));
@@ -32,7 +32,7 @@ async function startOpenFiles(t: TestContext, limit: number) {
 test('connections leave files for the data, the peers and the process', () => {
   for (const limit of [1_024, 4_096, 65_536, 1_048_576]) {
     for (const dataFiles of [0, 10, limit / 2]) {
-      const left = limit - countConnectionFiles({ limit, dataFiles, members: 50 });
+      const left = limit - computeConnectionLimit({ limit, dataFiles, members: 50 });
       const open = Math.min(dataFiles, OPEN_FILES_MAX + 8 * JOB_OPEN_FILES_MAX);
       ok(left > open + 4 * 50 + 64 && left < open + 1_200, `${limit}: ${left}`);
     }

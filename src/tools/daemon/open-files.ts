@@ -36,7 +36,7 @@ export interface FileUse {
 }
 
 /** Returns the number of files that are left for connections. */
-export function countConnectionFiles({ limit, dataFiles, members }: FileUse): number {
+export function computeConnectionLimit({ limit, dataFiles, members }: FileUse): number {
   const step = Math.min(Math.max(Math.floor(limit * STEP.shareOfLimit), STEP.min), STEP.max);
   const stored = Math.min(dataFiles, STORAGE_FILES_MAX);
   const steps = Math.ceil((stored + members * FILES_PER_MEMBER) / step) + SPARE_STEPS;
@@ -101,7 +101,7 @@ export class OpenFiles {
     }
     const before = this.clientsMax;
     const use = { limit: this.openFilesMax, dataFiles: this.#dataFiles, members: countMembers() };
-    this.budget.resize(countConnectionFiles(use));
+    this.budget.resize(computeConnectionLimit(use));
     const fields = { maxclients: this.clientsMax, openFilesMax: this.openFilesMax };
     if (this.clientsMax > before) log.info('maxclients raised', fields);
     if (this.clientsMax >= before) return;

@@ -141,13 +141,17 @@ export class SlotTransfer {
         return { member, slots: served.without(exclusions.get(member) ?? SlotSet.NONE) };
       });
       const useful = offered.filter(({ slots }) => slots.intersection(left).size > 0);
-      for (const share of [Math.ceil(left.size / useful.length), left.size]) {
+      const assignToEach = (countMax: number) => {
         for (const { member, slots } of useful) {
-          const taken = left.intersection(slots).first(share);
+          const taken = left.intersection(slots).first(countMax);
           if (taken.size > 0) assigned.set(member, taken.union(assigned.get(member) ?? taken));
           left = left.without(taken);
         }
-      }
+      };
+      const equalShare = Math.ceil(left.size / useful.length);
+      assignToEach(equalShare);
+      // A member that lacks some slots has not taken its whole share, which leaves a remainder.
+      assignToEach(left.size);
     }
     return [...assigned].map(([member, slots]) => ({ keyspace, member, slots }));
   }

@@ -29,7 +29,10 @@ export class BlockAddresses {
     if (2 * this.#count > this.#mask) this.#grow();
   }
 
-  /** The block must have an address. Later cells move up, so that no search ends too early. */
+  /**
+   * The block must have an address. Closes the gap that it leaves, because linear probing stops at
+   * an empty cell.
+   */
   delete(table: number, block: number): void {
     const words = this.#words;
     const mask = this.#mask;

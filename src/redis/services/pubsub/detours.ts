@@ -20,7 +20,7 @@ const BUDGET_MS = 5_000;
 /** The timeout of a relay's own request, which must end before its requester gives up. */
 const RELAY_BUDGET_MS = 4_000;
 /** A link that has failed although its node counts as alive is probed at this interval. */
-export const DETOUR_MS = 30_000;
+export const PROBE_INTERVAL_MS = 30_000;
 const UNDECODED = { decodeResponse: (bytes: Buffer) => Buffer.from(bytes) };
 
 interface Path {
@@ -77,7 +77,7 @@ export class Detours {
     const hops = [...(isAlive ? [node] : []), ...this.#servers.listRelays(node)];
     const hop = hops[failedHop === undefined ? 0 : (hops.indexOf(failedHop) + 1) % hops.length];
     if (hop === undefined) return undefined;
-    const path = { hop, isAlive, probeAtMs: this.#clock.monotonicMs() + DETOUR_MS };
+    const path = { hop, isAlive, probeAtMs: this.#clock.monotonicMs() + PROBE_INTERVAL_MS };
     this.#paths.set(node, path);
     return path;
   }
@@ -86,7 +86,7 @@ export class Detours {
   async #probeIfDue(node: number, path: Path): Promise<void> {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < path.probeAtMs) return;
-    path.probeAtMs = nowMs + DETOUR_MS;
+    path.probeAtMs = nowMs + PROBE_INTERVAL_MS;
     if (await this.#servers.isSeenAliveBy(node)) this.#paths.delete(node);
   }
 

@@ -43,7 +43,7 @@ export function openServerProcess(config: NodeConfig): ServerProcess {
 
 /**
  * Waits until the machine has its addresses and the time, and exits if `stopped` resolves first.
- * Rejects with BAD_OPTION instead if somebody is there to correct the settings.
+ * With `isAttended`, it rejects with BAD_OPTION instead of waiting.
  */
 export async function waitForMachine(
   config: NodeConfig,

@@ -212,25 +212,22 @@ async function freezeForwardedPut(s: QueueScenario, { isAbandoned }: { isAbandon
   return { reply: await s.world.settle(reply), value: await s.run(elsewhere, 'GET k') };
 }
 
-/** The coordinator is also the leader, which has no mark, until its first freeze. */
-const COORDINATOR_ROLES = ['leader', 'follower'];
+// The coordinator is also the leader until its first freeze. A leader has no mark, so it runs the
+// put before it freezes.
 
 test('a forwarded put that awaits a marked key during a freeze is dropped', async () => {
   const s = await start(5);
-  for (const role of COORDINATOR_ROLES) {
-    const { value } = await freezeForwardedPut(s, { isAbandoned: true });
-    equal(value, 'new', role);
-  }
-  ok(countDrops(s) > 0);
+  const asLeader = await freezeForwardedPut(s, { isAbandoned: true });
+  deepEqual([asLeader.value, countDrops(s)], ['new', 0]);
+  const asFollower = await freezeForwardedPut(s, { isAbandoned: true });
+  deepEqual([asFollower.value, countDrops(s)], ['new', 1]);
 });
 
-test('a forwarded put that a freeze has dropped is sent again if its client waits', async () => {
+test('a forwarded put that waits during a freeze runs if its client waits too', async () => {
   const s = await start(5);
-  for (const role of COORDINATOR_ROLES) {
-    const { reply, value } = await freezeForwardedPut(s, { isAbandoned: false });
-    equal(reply, 'OK', role);
-    if (role === 'follower') equal(value, 'old');
-  }
+  deepEqual(await freezeForwardedPut(s, { isAbandoned: false }), { reply: 'OK', value: 'new' });
+  deepEqual(await freezeForwardedPut(s, { isAbandoned: false }), { reply: 'OK', value: 'old' });
+  equal(countDrops(s), 0);
 });
 
 test('the only primary of a key serves a forwarded write after its freeze', async () => {

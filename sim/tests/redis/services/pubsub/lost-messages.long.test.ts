@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { DETOUR_MS } from '../../../../../src/redis/services/pubsub/detours.ts';
+import { PROBE_INTERVAL_MS } from '../../../../../src/redis/services/pubsub/detours.ts';
 import { BACKLOG_BYTES_MAX } from '../../../../../src/redis/services/pubsub/outgoing-stream.ts';
 import { MINORITY_MS } from '../../../../../src/redis/services/pubsub/sources.ts';
 import { type RedisClient, ReplyError } from '../../../../cluster/redis-client.ts';
@@ -300,11 +300,11 @@ test('a detour leads through a third data center, and lasts until the link works
   // The direct link may be tried first.
   await publish();
   for (let count = 0; count < 4; count++) {
-    await s.world.runFor(count === 0 ? 100 : DETOUR_MS / 2);
+    await s.world.runFor(count === 0 ? 100 : PROBE_INTERVAL_MS / 2);
     equal(await publish(), 1);
   }
   s.world.network.healAll();
-  await s.world.runFor(DETOUR_MS);
+  await s.world.runFor(PROBE_INTERVAL_MS);
   await publish();
   await s.world.runFor(100);
   s.world.network.isolate('n5');

@@ -214,7 +214,7 @@ export class RollbackDetector {
     this.#peerWrite = { sequence, precededBy };
   }
 
-  /** Call it after a write. The first such write after each save() takes the peer records along. */
+  /** Appends the peer records, once between saves, so that they share the caller's sync. */
   shareSync(): void {
     if (this.#hasSharedSync) return;
     this.#hasSharedSync = true;
