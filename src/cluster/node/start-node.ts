@@ -1,8 +1,10 @@
 // Opens the data directory of a node, loads its state, and starts the node.
 
-import type { Host } from '../../base/host/host.ts';
+import { type Host, sleep } from '../../base/host/host.ts';
 import { GOSSIP_PRESETS } from '../../dynamo/membership/gossip-preset.ts';
+import { LEASE_RELEASE } from '../../dynamo/protocol/messages/lease-messages.ts';
 import { BackgroundBudget } from '../../dynamo/replication/load/background-budget.ts';
+import { HONORED_MS } from '../../dynamo/replication/register/lease-rules.ts';
 import { openEngine } from '../../parts/storage/open-engine.ts';
 import { ClusterMap, notAMember } from './cluster-map.ts';
 import { retentionAtStart } from './feed/retention.ts';
@@ -24,6 +26,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
   if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
   const paced = { ...host, budget: new BackgroundBudget(host.clock, options.moveBytesPerSecond) };
   const engine = await openEngine(paced, owner, { ...options.storage, retentionAtStart });
+  const openedMs = host.clock.monotonicMs();
   try {
     const directory = { hasLastRunFirstRelease: () => hasLastRunFirstRelease(engine) };
     if (options.onDirectoryOpen !== undefined) await options.onDirectoryOpen(directory);
@@ -39,6 +42,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const lastAddress = await LastAddress.load(host, { ...known, map, identity }, options);
     const servers = options.servers ?? new ServerLink();
     await loadSettings(host, servers.settings);
+    if (engine.identity.incarnationBefore > 0) await outlastGrants(host, map, openedMs);
     const node = new Node(host, options, { map, identity, lastAddress, loaded, servers });
     await node.open(options.peerBind);
     return node;
@@ -46,4 +50,14 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     await engine.close();
     throw error;
   }
+}
+
+/**
+ * The previous process, which had ended before `openedMs`, may have granted read leases. Grants are
+ * not stored, so the node shows no copy and coordinates no write until they have expired.
+ */
+async function outlastGrants({ clock }: Host, map: ClusterMap, openedMs: number): Promise<void> {
+  const leftMs = openedMs + HONORED_MS - clock.monotonicMs();
+  if (leftMs > 0 && map.memberCount >= 3 && map.hasRelease(LEASE_RELEASE))
+    await sleep(clock, leftMs);
 }

@@ -206,6 +206,9 @@ function followMajority({ raft, view }: Step, leader: Leader): void {
 function isCommittable({ raft, view }: Step, leader: Leader, { position }: LogEntry): boolean {
   // An entry of an earlier term is committed only together with an entry of this term.
   if (termOf(position) !== raft.log.term) return false;
+  // The holder of a read lease answers alone, so it must mark the keys before anybody sees them.
+  const { holder } = view;
+  if (holder !== undefined && !isLoggedBy(leader, holder, position)) return false;
   const holders = new Tally();
   if (leader.own.matched >= position) holders.add(isTrusted(raft, view));
   else holders.addMissing(raft.self, view);
@@ -214,6 +217,10 @@ function isCommittable({ raft, view }: Step, leader: Leader, { position }: LogEn
     else holders.addMissing(member, view);
   }
   return holders.isMajority(raft.id.members, view);
+}
+
+export function isLoggedBy({ followers }: Leader, member: MemberIndex, position: number): boolean {
+  return followers.some((each) => each.member === member && each.matched >= position);
 }
 
 export function settle({ raft }: Step, released: number): void {

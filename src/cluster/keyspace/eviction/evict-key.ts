@@ -20,6 +20,11 @@ import { KeyMetadata } from './key-lists.ts';
 import { describeObject } from './key-sizes.ts';
 import { type Candidate, isEvictable } from './victims.ts';
 
+/** A local tombstone, which must be passed to replicate(). */
+interface Tombstone extends LocallyAppliedWrite {
+  onReplicated(): void;
+}
+
 export class KeyEvictor {
   readonly #context: ReplicationContext;
   readonly #coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>;
@@ -34,19 +39,24 @@ export class KeyEvictor {
    * Writes the local tombstone, unless the key has changed since it was chosen. Resolves with
    * undefined if nothing was written. Throws or rejects with the errors of Engine.write.
    */
-  write(victim: Candidate, policy: EvictionPolicy) {
+  async write(victim: Candidate, policy: EvictionPolicy): Promise<Tombstone | undefined> {
     const { replica, view } = this.#context;
     const keyspace = view.keyspace(victim.keyspace, victim.slot);
-    return replica.evict(keyspace, victim, (object) => {
-      return this.#mayEvict(victim, policy, object);
-    });
+    const { promise: replicated, resolve } = Promise.withResolvers<undefined>();
+    const mayEvict = (object: StoredObject) => this.#mayEvict(victim, policy, object);
+    const applied = await replica.evict(keyspace, victim, { mayEvict, replicated });
+    return applied && { ...applied, onReplicated: () => resolve(undefined) };
   }
 
   /**
    * Sends the tombstone to the other replicas in a batch. Resolves with false if a replica knew a
    * write that this node was missing: a newer value, or an earlier eviction of the key.
    */
-  async replicate(at: Candidate, applied: LocallyAppliedWrite): Promise<boolean> {
+  replicate(at: Candidate, tombstone: Tombstone): Promise<boolean> {
+    return this.#send(at, tombstone).finally(tombstone.onReplicated);
+  }
+
+  async #send(at: Candidate, applied: LocallyAppliedWrite): Promise<boolean> {
     const { clock, requestMs, view } = this.#context;
     const { ownDisk, stores: batches } = this.#coordinator;
     const keyspace = view.keyspace(at.keyspace, at.slot);

@@ -120,6 +120,8 @@ export class FlushMember {
         overdueMs: clock.monotonicMs() + OVERDUE_FACTOR * requestMs,
       };
       this.#startedFlushes.set(keyspace, begun);
+      // The members drop their slots at different moments, so no single copy is reliable.
+      replica.leases.endAllIn(keyspace);
     }
     if (begun === undefined || (token !== 0 && token !== begun.token)) return refused(NOT_BEGUN);
     return { kind: 'position', token: begun.token, last: actor.skipAhead() };

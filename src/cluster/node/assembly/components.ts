@@ -12,6 +12,7 @@ import type { Transactions } from '../../../dynamo/protocol/execution.ts';
 import type { RunOnPages } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { Coordinator } from '../../../dynamo/replication/coordinator/coordinator.ts';
 import { FastPath } from '../../../dynamo/replication/fast-path/fast-path.ts';
+import { Leases } from '../../../dynamo/replication/leases/leases.ts';
 import { Admission } from '../../../dynamo/replication/load/admission.ts';
 import { SlotTraffic } from '../../../dynamo/replication/load/slot-traffic.ts';
 import { WriteStalls } from '../../../dynamo/replication/load/write-stalls.ts';
@@ -122,6 +123,7 @@ export class Components {
   readonly merger: Merger;
   readonly coordinator: Coordinator;
   readonly log: ReplicatedLog;
+  readonly leases: Leases;
   readonly cursors: SavedCursors;
   readonly responder: Responder;
   readonly delivery: HintDelivery;
@@ -207,10 +209,9 @@ export class Components {
     this.repairScheduler.comparison.beforeRebuilt = (rebuilt) => this.feed.copyRemovals(rebuilt);
     this.snapshotMember = this.#createSnapshotMember(flushes);
     this.cursors = new SavedCursors(context);
+    this.leases = this.#createLeases(flushes);
     this.responder = this.#createResponder(voter, reservations, flushes);
-    const requestWithin = (budgetMs: number) => {
-      return requestSender(map.self, this.responder, peers, budgetMs);
-    };
+    const requestWithin = requestSender.bind(undefined, map.self, this.responder, peers);
     this.control = new ControlPlane(options, {
       context,
       map,
@@ -299,6 +300,13 @@ export class Components {
     });
   }
 
+  #createLeases(flushes: FlushMember): Leases {
+    return new Leases(this.context, {
+      comparison: this.repairScheduler.comparison,
+      isFlushing: (keyspace) => flushes.wasActiveSince(keyspace, this.host.clock.monotonicMs()),
+    });
+  }
+
   #createResponder(
     voter: Acceptor,
     reservations: StopReservations,
@@ -313,6 +321,7 @@ export class Components {
       limits: this.limits,
       coordinator: this.coordinator,
       log: this.log,
+      leases: this.leases,
       forwarded: this.plain.forwarded,
       comparison: this.repairScheduler.comparison,
       tables: this.repairScheduler.tableSender,
@@ -445,6 +454,7 @@ export class Components {
 
   /** Updates the components after routing has switched to a new topology. */
   #followTopology(before: PlacedTopology): void {
+    this.context.replica.leases.reset();
     this.feed.retention.follow();
     this.repairScheduler.comparison.follow();
     this.coordinator.extend();

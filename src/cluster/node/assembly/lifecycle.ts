@@ -51,6 +51,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
 
 /** Stops all work, and closes the engine. All requests of clients must have finished. */
 export async function stopComponents(node: Components): Promise<void> {
+  node.leases.close();
   const guardClosed = node.addressGuard.close();
   node.intents.close();
   node.sweeper.close();

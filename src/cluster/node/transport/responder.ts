@@ -29,6 +29,7 @@ import {
   type FeedRequest,
   isFeedRequest,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import { isLeaseRequest } from '../../../dynamo/protocol/messages/lease-messages.ts';
 import type {
   PickKeyRequest,
   ScanKeysRequest,
@@ -66,6 +67,7 @@ import {
   readVersionBytes,
 } from '../../../dynamo/replication/fast-path/reads/read-responder.ts';
 import { storeHints } from '../../../dynamo/replication/fast-path/store-hints.ts';
+import type { Leases } from '../../../dynamo/replication/leases/leases.ts';
 import { carriedBytesOf } from '../../../dynamo/replication/load/admission.ts';
 import { isFallbackWithPrimaries } from '../../../dynamo/replication/quorum/located-key.ts';
 import { combineVerdicts, judgePut } from '../../../dynamo/replication/register/put-rules.ts';
@@ -99,6 +101,7 @@ export interface Services {
   /** Handles fast-path requests forwarded by other nodes. */
   readonly forwarded: LocalRequests;
   readonly log: ReplicatedLog;
+  readonly leases: Leases;
   readonly comparison: Comparison;
   readonly tables: TableSender;
   readonly purges: PurgeMember;
@@ -294,6 +297,7 @@ export class Responder {
       case 'count-keys':
         return admission.run('scan', 0, () => this.#countKeys(request));
       default:
+        if (isLeaseRequest(request)) return this.#services.leases.respond(request, senderNode);
         if (isTransferRequest(request)) return this.#services.tables.respond(request, senderNode);
         if (isFeedRequest(request)) return this.#services.feed.respond(request, senderNode);
         return this.#services.snapshots.respond(request);
@@ -371,7 +375,8 @@ export class Responder {
     const passesIntents = replica.givesVerdicts(view.keyspace(request.keyspace), version);
     const intended = passesIntents ? replica.marks.findIntended(request) : undefined;
     const applying = replica.marks.whenApplied(request, { sender, isWrite: true, passesIntents });
-    const storing = applying?.then(() => this.#storeNow(request)) ?? this.#storeNow(request);
+    const store = () => this.#storeNow(request, sender);
+    const storing = applying?.then(store) ?? store();
     if (intended === undefined) return storing;
     return thenOrNow(storing, (reply) => {
       if (reply.kind !== 'stored') return reply;
@@ -380,25 +385,29 @@ export class Responder {
     });
   }
 
-  #storeNow(request: StoreRequest): MaybePromise<Reply> {
+  #storeNow(request: StoreRequest, sender: MemberIndex | undefined): MaybePromise<Reply> {
     const { rebuild, replica, view } = this.#context;
     const keyspace = view.keyspace(request.keyspace);
     // While a slot is filling, its current primaries are responsible for earlier writes.
     const isKnown =
       !rebuild.isRebuilding(request) ||
       view.isFilling(view.keyspace(request.keyspace), request.slot);
-    if (isKnown && !replica.marks.isDropped(request)) return this.#merge(keyspace, request);
+    const merge = () => this.#merge(keyspace, request, sender);
+    if (isKnown && !replica.marks.isDropped(request)) return merge();
     // The reply reports which writes the coordinator was missing (register/put-rules.ts).
-    const learned = this.#services.coordinator.learn(keyspace, request);
-    return learned.then(() => this.#merge(keyspace, request));
+    return this.#services.coordinator.learn(keyspace, request).then(merge);
   }
 
-  #merge(keyspace: Keyspace, request: StoreRequest): MaybePromise<Reply> {
+  #merge(
+    keyspace: Keyspace,
+    request: StoreRequest,
+    source: MemberIndex | undefined,
+  ): MaybePromise<Reply> {
     const { replica, stalls } = this.#context;
     const { object } = request;
     const merging = stalls.run(object.length, () => {
       const use = this.#services.fullDisk.admitCopy(object.length);
-      return replica.merge(keyspace, request, object, use && { use });
+      return replica.merge(keyspace, request, object, { use, source });
     });
     return this.#replyWhenStored(keyspace, merging);
   }
@@ -413,7 +422,9 @@ export class Responder {
 
   #replyWhenStored(keyspace: Keyspace, merging: MaybePromise<MergeResult>): MaybePromise<Reply> {
     return thenOrNow(merging, (merged) => {
-      const kept = this.#context.replica.whenKept(keyspace, merged);
+      const { replica } = this.#context;
+      const keep = () => replica.whenKept(keyspace, merged);
+      const kept = replica.leases.whenRevoked()?.then(keep) ?? keep();
       const { context, verdict } = merged;
       return thenOrNow(kept, (): Reply => ({ kind: 'stored', context, verdict }));
     });

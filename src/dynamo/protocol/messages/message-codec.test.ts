@@ -162,6 +162,9 @@ const REQUESTS: Request[] = [
   },
   { kind: 'snapshot-read', id: 2 ** 51, keyspace, slot, keys: [key, key] },
   { kind: 'log-progress', keyspace, members: [0, 2, 300] },
+  { kind: 'request-lease', group, id: 2 ** 32 - 1, epoch: 300, isRenewal: true, reads: 70_000 },
+  { kind: 'release-lease', group, id: 7 },
+  { kind: 'revoke-lease', group },
   { kind: 'log-inspect', keyspace, members: [0, 2], key },
   {
     kind: 'feed-list',
@@ -426,6 +429,8 @@ const REPLIES: Reply[] = [
   { kind: 'raised' },
   { kind: 'position', token: 2 ** 32 - 1, last: dot },
   { kind: 'flushed' },
+  { kind: 'lease-decided', isGranted: true },
+  { kind: 'lease-ended' },
   { kind: 'count', count: 123_456_789_012 },
   { kind: 'digests', nodes: [{ node: 289, digests: Buffer.alloc(64, 0x5a) }] },
   {

@@ -56,6 +56,12 @@ import {
   FEED_STORE,
 } from './feed-messages.ts';
 import { readCoordinatedMany, writeCoordinatedMany } from './forwarded-items.ts';
+import {
+  GRANT_REQUEST,
+  LEASE_DECISION,
+  RELEASE_REQUEST,
+  REVOKE_REQUEST,
+} from './lease-messages.ts';
 import type { ScannedKeys } from './listing-messages.ts';
 import {
   type LogReply,
@@ -357,6 +363,9 @@ const REQUESTS: Formats<Request> = {
   'read-backlog': [57, NOTHING],
   'log-inspect': [120, logRequest('log-inspect')],
   'log-progress': [58, logRequest('log-progress')],
+  'request-lease': [190, GRANT_REQUEST],
+  'release-lease': [191, RELEASE_REQUEST],
+  'revoke-lease': [192, REVOKE_REQUEST],
   'feed-list': [110, FEED_LIST],
   'feed-read': [111, FEED_READ],
   'feed-store': [112, FEED_STORE],
@@ -492,6 +501,8 @@ const REPLIES: Formats<Reply> = {
   backlog: [49, record({ hints: VARINT, isRebuilding: enumCodec<boolean>([false, true], 'flag') })],
   'log-inspected': [120, logReply('log-inspected')],
   'log-applied': [50, logReply('log-applied')],
+  'lease-decided': [190, LEASE_DECISION],
+  'lease-ended': [191, NOTHING],
   'feed-listed': [110, FEED_LISTED],
   'feed-states': [111, FEED_STATES],
   'feed-stored': [112, NOTHING],

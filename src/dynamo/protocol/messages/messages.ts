@@ -22,6 +22,7 @@ import type {
 import type { Issuer } from '../write-guard.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
 import type { FeedReply, FeedRequest } from './feed-messages.ts';
+import type { LeaseReply, LeaseRequest } from './lease-messages.ts';
 import type { ListingReply, ListingRequest } from './listing-messages.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
@@ -119,6 +120,7 @@ export type Request =
   | ReservationRequest
   | BacklogRequest
   | UsageRequest
+  | LeaseRequest
   | LogRequest
   | FeedRequest
   | TransferRequest
@@ -335,6 +337,7 @@ export type Reply =
   | { readonly kind: 'restored-many'; readonly declined: readonly number[] }
   | UsageReply
   | { readonly kind: 'log-nominated' }
+  | LeaseReply
   | LogReply
   | FeedReply
   | TransferReply

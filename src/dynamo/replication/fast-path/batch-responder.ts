@@ -98,6 +98,7 @@ export class BatchResponder {
     if (!view.isChanging && isStray(view, storing.keyspace, key.slot)) throw slotNotHeldError();
     const sequence = isKnown && !replica.marks.isMarked(key) ? this.#copies.merge(key, value) : 0;
     if (sequence > 0) {
+      replica.leases.noteChange(key, storing.sender ?? 'other');
       storing.lastSequence = sequence;
       storing.delayed = this.#copies.durable ?? storing.delayed;
       return;
@@ -122,10 +123,13 @@ export class BatchResponder {
   }
 
   #replyWhenKept({ delayed, keyspace, lastSequence, single }: StoreProgress): MaybePromise<Reply> {
-    const kept = this.#context.replica.whenKept(keyspace, { sequence: lastSequence });
-    const durable = delayed === undefined ? kept : Promise.all([kept, delayed]);
+    const { replica } = this.#context;
+    const kept = replica.whenKept(keyspace, { sequence: lastSequence });
+    const revoking = replica.leases.whenRevoked();
+    const hasOtherWait = delayed !== undefined || revoking !== undefined;
+    const durable = hasOtherWait ? Promise.all([kept, delayed, revoking]) : kept;
     // Prevents an unhandled rejection: the promise is not awaited if a single copy is rejected.
-    if (delayed !== undefined) durable?.catch(() => undefined);
+    if (hasOtherWait) durable?.catch(() => undefined);
     if (single !== undefined) return this.#replyWhenAllStored(durable, single);
     return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);
   }

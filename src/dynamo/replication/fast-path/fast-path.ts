@@ -19,7 +19,11 @@
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
-import { createFastPathCounters, type UnbatchedReason } from '../../protocol/fast-path-counters.ts';
+import {
+  createFastPathCounters,
+  type FastPathCounters,
+  type UnbatchedReason,
+} from '../../protocol/fast-path-counters.ts';
 import type { FastPathRequests, FastPathValue, PreparedReplies } from '../../protocol/request.ts';
 import { slotOfBytes } from '../../ring/slot.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
@@ -44,7 +48,7 @@ const DELETE = { kind: 'delete' } as const;
 const ignoreLoaded = (): void => {};
 
 export class FastPath implements FastPathRequests {
-  readonly counters = createFastPathCounters();
+  readonly counters: FastPathCounters;
   readonly copies: FastPathCopies;
   readonly hotKeys: HotKeyCache;
   readonly logged: LoggedRequests;
@@ -68,9 +72,9 @@ export class FastPath implements FastPathRequests {
   };
 
   constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
-    const { counters } = this;
+    const counters = createFastPathCounters(context.replica.leases.counters);
     const copies = new FastPathCopies(context, context.replica);
-    const scheduler = new BatchScheduler(context, () => this.localReads.finalReads.flush());
+    const scheduler = new BatchScheduler(context, () => this.localReads.endTick());
     const sets = new ReplicaSets(context, coordinator, scheduler);
     const openPuts = new PendingPuts();
     this.hotKeys = new HotKeyCache(context);
@@ -85,6 +89,7 @@ export class FastPath implements FastPathRequests {
       sets,
       scheduler,
     };
+    this.counters = counters;
     this.copies = copies;
     this.#context = context;
     this.#coordinator = coordinator;

@@ -38,6 +38,7 @@ export class PlainWrites {
     const sequence = copies.put(set, key, value, batch.items);
     if (sequence <= 0) return sequence === ON_DISK ? 'on-disk' : 'declined';
     openPuts.recordWritten(key, copies.written, sequence);
+    if (set.lease !== undefined) set.lease.puts.count += 1;
     meters.puts.begin(value.length);
     batch.add(sequence, copies, replies);
     if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);

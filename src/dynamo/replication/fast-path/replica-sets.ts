@@ -29,6 +29,7 @@ import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { Hedger } from '../quorum/hedger.ts';
 import { availableFor, lacksRoom } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { GroupLease } from '../replica/leases/group-lease.ts';
 import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
 import type { PutBatchOptions } from './put-batch.ts';
 
@@ -76,6 +77,8 @@ export interface ReplicaSet extends PutBatchOptions, BatchQueue {
    * Every rotation of the other primaries that count for reads, with the local data center first.
    */
   readonly orders: readonly (readonly MemberIndex[])[];
+  /** Undefined if the group of the primaries can have no lease. */
+  readonly lease: GroupLease | undefined;
   /** The event-loop tick for which the next three fields are valid. */
   tick: number;
   /** The result of ReplicaSets.readableOf(). Undefined until a read needs it. */
@@ -251,6 +254,7 @@ export class ReplicaSets {
       isExclusive: this.#coordinator.isExclusivePut({ holders, keyspace }, need),
       r: clause.needed,
       orders,
+      lease: this.#context.replica.leases.groupOf(keyspace.number, primaries),
       tick: -1,
       readable: undefined,
       isWritable: false,

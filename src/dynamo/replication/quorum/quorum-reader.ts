@@ -29,6 +29,7 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type { NoResponse } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
+import type { ChangeSource } from '../register/lease-rules.ts';
 import { isMajorityRead } from '../register/read-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DISK_SLOW_MS, type HedgeCounters, Hedger } from './hedger.ts';
@@ -166,8 +167,14 @@ export class QuorumReader {
     // A new head would leave a replica unable to serve the string whose older pages it has. The log
     // has put the head on a majority, so no later quorum needs the repair.
     const isHead = object.siblings.length === 1 && isPagedString(object.siblings[0]!);
-    if (quorum.got > 1 && !isHead) this.#repair(task, object);
+    if (quorum.got > 1 && !isHead && !this.#mayBypassHolder(task)) this.#repair(task, object);
     return { kind: 'read', object, isOwn: object === own, members: quorum.answered, hasExpiryMark };
+  }
+
+  /** A read that has not waited for tentative puts must not spread them (lease-rules.ts). */
+  #mayBypassHolder({ at, keyspace, options }: ReadTask): boolean {
+    if (!options.isForWrite && isMajorityRead(keyspace, options.need)) return false;
+    return this.#context.replica.leases.findActiveAt(at) !== undefined;
   }
 
   #fetch(member: MemberIndex, { at, deadlineMs, options }: ReadTask): Promise<PeerResponse> {
@@ -200,16 +207,20 @@ export class QuorumReader {
         },
       });
     }
-    if (others.length < stale.length) this.#repairLocal(keyspace, at, encoded);
+    if (others.length === stale.length) return;
+    // A copy that only primaries have contributed to keeps a lease, like this node's own copy.
+    const hasFallback = quorum.answered.some((member) => !primaries.includes(member));
+    this.#repairLocal(at, encoded, hasFallback ? 'other' : view.self);
   }
 
   /**
    * Repairs the local copy. Errors are only counted, because a disk that rejects the repair also
    * rejects client writes, which reports the problem.
    */
-  async #repairLocal(keyspace: Keyspace, at: KeyAt, encoded: Buffer): Promise<void> {
+  async #repairLocal(at: KeyAt, encoded: Buffer, source: ChangeSource): Promise<void> {
+    const { replica, view } = this.#context;
     try {
-      await this.#context.replica.merge(keyspace, at, encoded);
+      await replica.merge(view.keyspace(at.keyspace, at.slot), at, encoded, { source });
     } catch {
       this.counters.repairsSkipped += 1;
     }

@@ -14,6 +14,9 @@
 // Reads go to primaries only. As long as the remaining primaries can provide W copies, the write
 // therefore waits for them, even if a fallback responded sooner.
 //
+// While this node has granted a read lease, the holder gets the write before any other node does
+// (holder-first.ts).
+//
 // A subclass supplies the request and reads the replicas' reports: ReplicatedWrite for one object,
 // and PutBatch for the puts of the fast path.
 //
@@ -37,6 +40,7 @@ import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DeadlineSweep, PendingWrite } from './deadline-sweep.ts';
 import { GrowingReceipt } from './growing-receipt.ts';
+import { HolderFirst } from './holder-first.ts';
 import { takeFallback } from './located-key.ts';
 import { WriteQuorum } from './write-quorum.ts';
 
@@ -71,6 +75,8 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   #primariesTimer: Timer | undefined;
   /** Whether the write has its W copies, and waits for no further primary. */
   #isStored = false;
+  /** Defined while the write waits for the holder of a lease. */
+  #holderFirst: HolderFirst | undefined;
 
   constructor(context: ReplicationContext, options: SloppyQuorumOptions) {
     const { view } = context;
@@ -101,6 +107,31 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
 
   /** Sends the request to other primaries, through `via` if they are all in this data center. */
   protected sendToPrimaries(members: readonly MemberIndex[], via: RequestSender): void {
+    const grant = this.#findLease()?.grant;
+    if (grant === undefined) {
+      this.#send(members, via);
+      return;
+    }
+    const wait = new HolderFirst(grant, members, (hasEnded) => {
+      this.#holderFirst = undefined;
+      // After a change of the topology, the write may have to wait for a further grant.
+      if (hasEnded && wait.later.length > 0) this.sendToPrimaries(wait.later, via);
+      else if (wait.later.length > 0) this.#send(wait.later, via);
+      for (const [member, response] of wait.failures) this.onResponse(member, response);
+    });
+    this.#holderFirst = wait;
+    if (wait.first.length > 0) this.#send(wait.first, via);
+  }
+
+  #findLease() {
+    const { leases } = this.context.replica;
+    const { keyspace, slot } = this.#options;
+    return leases.active.length === 0
+      ? undefined
+      : leases.findActiveAt({ keyspace: keyspace.number, slot });
+  }
+
+  #send(members: readonly MemberIndex[], via: RequestSender): void {
     if (members.length === 0) this.#options.ownDisk.add(this);
     else if (areLocal(this.context.view, members)) via.sendRequest(members, this);
     else sendAcrossDataCenters(this.context, members, this);
@@ -108,7 +139,11 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
 
   /** Counts a primary's copy, or turns to a fallback if the primary has not stored it. */
   onResponse(primary: MemberIndex, response: PeerResponse): void {
-    if (!confirmsCopy(response, this.request)) {
+    const isStored = confirmsCopy(response, this.request);
+    if (this.#holderFirst?.holdsBack(primary, response, isStored)) return;
+    if (!isStored) {
+      // The local copy may stay ahead of both other primaries.
+      this.#findLease()?.held?.end();
       this.quorum.recordAbsent(primary);
       this.onAbsent(primary, response);
     } else if (this.readPrimaryReport(primary, response as Report)) this.quorum.addAck(primary);
@@ -165,6 +200,7 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
 
   #conclude(): void {
     if (!this.isDecided()) this.#maybeDecide();
+    if (this.isDecided()) this.#holderFirst?.noteDecided();
     if (!this.quorum.isComplete()) return;
     this.receipt.settle();
     this.onComplete();

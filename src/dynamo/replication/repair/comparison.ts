@@ -14,7 +14,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { sleep } from '../../../base/host/host.ts';
-import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -28,7 +28,7 @@ import {
   type TreeNode,
   treeDiffOf,
 } from '../../protocol/hash-tree.ts';
-import { isPlainDatabase } from '../../protocol/keyspace.ts';
+import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
 import type { CompareRequest, Reply } from '../../protocol/messages/messages.ts';
 import type {
   ChangedRangesRequest,
@@ -245,6 +245,22 @@ export class Comparison {
     return { ...result, recovered };
   }
 
+  /** Returns the shared slots whose digests differ, or undefined if the member did not respond. */
+  async listDifferingSlots(member: MemberIndex, keyspace: Keyspace): Promise<Slot[] | undefined> {
+    const differing = await this.#findDifferingSlots({ member, keyspace, ...ALL_SLOTS }, [ROOT]);
+    return differing === undefined || differing === 'not-there' ? undefined : [...differing.keys()];
+  }
+
+  /** Returns the slots in which this node and the members differ only by writes in flight. */
+  findAgreed(keyspace: Keyspace, members: readonly MemberIndex[], slots: readonly Slot[]) {
+    const dependencies = {
+      context: this.#context,
+      baselines: this.baselines,
+      repair: this.#repair,
+    };
+    return new BaselineComparison(dependencies, keyspace, members).run(slots);
+  }
+
   async #compare(compared: ComparisonScope): Promise<ComparisonResult | undefined> {
     const { clock } = this.#context;
     const { member, keyspace, fromSlot, toSlot, onSlots } = compared;
@@ -281,15 +297,12 @@ export class Comparison {
     differing: readonly [Slot, string][],
     first: Differing,
   ): Promise<ReadonlySet<Slot>> {
-    const context = this.#context;
     const agreed = new Set<Slot>();
     const slots = differing.flatMap(([slot, digests]) => (first.get(slot) === digests ? [] : slot));
     slots.sort((a, b) => a - b);
-    const dependencies = { context, baselines: this.baselines, repair: this.#repair };
     for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {
       if (this.#isClosed) break;
-      const comparison = new BaselineComparison(dependencies, keyspace, [member]);
-      for (const slot of await comparison.run(batch)) agreed.add(slot);
+      for (const slot of await this.findAgreed(keyspace, [member], batch)) agreed.add(slot);
     }
     return agreed;
   }

@@ -388,7 +388,7 @@ class ObjectExchange {
   ): Promise<void> {
     const at = { keyspace: keyspace.number, slot, key };
     const object = this.#mayStore(keyspace, at, 1) ? await this.#read(member, at) : undefined;
-    if (object !== undefined && (await this.#merge(keyspace, at, object))) {
+    if (object !== undefined && (await this.#merge(member, at, object))) {
       exchanged.bytes += object.length;
       return;
     }
@@ -416,13 +416,14 @@ class ObjectExchange {
     return object;
   }
 
-  async #merge(keyspace: Keyspace, at: KeyAt, object: Buffer): Promise<boolean> {
-    const { budget, replica, transferRoom } = this.#context;
+  async #merge(source: MemberIndex, at: KeyAt, object: Buffer): Promise<boolean> {
+    const { budget, replica, transferRoom, view } = this.#context;
+    const keyspace = view.keyspace(at.keyspace);
     await budget.turn('repair');
     if (!this.#mayStore(keyspace, at, object.length)) return false;
     transferRoom.noteAdded(object.length);
     try {
-      await replica.merge(keyspace, at, object);
+      await replica.merge(keyspace, at, object, { source });
       this.counters.keysFetched += 1;
       return true;
     } catch {

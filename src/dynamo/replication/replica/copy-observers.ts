@@ -18,6 +18,7 @@ import {
   type SizeListener,
 } from './copy-writer.ts';
 import { KeyListeners } from './key-listeners.ts';
+import type { LeaseTable } from './leases/lease-table.ts';
 import type { WrittenSlots } from './written-slots.ts';
 
 /** Describes a change to a local copy. */
@@ -33,6 +34,11 @@ export interface CopyChange {
   readonly counter: number;
 }
 
+interface Followers {
+  readonly writtenSlots: WrittenSlots;
+  readonly leases: LeaseTable;
+}
+
 export class CopyObservers {
   /**
    * Called synchronously for every change to a local copy, whatever its cause. An `undefined`
@@ -42,11 +48,13 @@ export class CopyObservers {
   readonly listeners = new KeyListeners();
   readonly #writer: CopyWriter;
   readonly #writtenSlots: WrittenSlots;
+  readonly #leases: LeaseTable;
   readonly #sizeMonitor: ObjectSizeMonitor;
 
-  constructor(log: Log, writer: CopyWriter, writtenSlots: WrittenSlots) {
+  constructor(log: Log, writer: CopyWriter, { leases, writtenSlots }: Followers) {
     this.#writer = writer;
     this.#writtenSlots = writtenSlots;
+    this.#leases = leases;
     this.#sizeMonitor = new ObjectSizeMonitor(log);
   }
 
@@ -83,6 +91,7 @@ export class CopyObservers {
   /** Reports that a slot has received keys in a table. Their writes were reported elsewhere. */
   noteUnknownKeys(at: SlotAt, hasPages: boolean): void {
     this.#writtenSlots.noteAllKeys(at);
+    this.#leases.noteChange(at, 'other');
     if (hasPages) this.#writer.pages?.notePage(at, undefined);
   }
 

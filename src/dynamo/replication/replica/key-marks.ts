@@ -38,6 +38,7 @@ import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
 import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import { transferMs } from '../load/admission.ts';
 import type { BaseContext } from './base-context.ts';
+import type { LeaseTable } from './leases/lease-table.ts';
 
 /** Interval at which waiting requests are examined. A healthy leader is much faster. */
 const POLL_MS = 50;
@@ -123,6 +124,7 @@ export class KeyMarks {
   /** Asks the group's leader not to hold back the commits of the entries that this node has. */
   requestCommit: (group: MarkingGroup) => void = () => undefined;
   readonly #context: BaseContext;
+  readonly #leases: LeaseTable;
   /** The unapplied entries of each group that has any, including those behind a barrier. */
   readonly #byGroup = new WeakMap<MarkingGroup, readonly Mark[]>();
   readonly #intentsByGroup = new Map<MarkingGroup, ReadonlyMap<TransactionId, Mark>>();
@@ -136,8 +138,9 @@ export class KeyMarks {
   readonly #span = new KeySpan();
   #isPolling = false;
 
-  constructor(context: BaseContext) {
+  constructor(context: BaseContext, leases: LeaseTable) {
     this.#context = context;
+    this.#leases = leases;
   }
 
   /** Replaces the marks of a group with those of these entries, which are in ascending order. */
@@ -258,6 +261,7 @@ export class KeyMarks {
 
   /** Drops the marks of a group that skips its entries, and so removes them from its log. */
   skip(group: MarkingGroup): void {
+    this.#leases.noteMissedEntry(group.id);
     for (const mark of this.#byGroup.get(group) ?? []) this.#drop(mark);
     for (const mark of this.#intentsOf(group)) this.#drop(mark);
     this.#byGroup.delete(group);
@@ -296,6 +300,7 @@ export class KeyMarks {
   #drop(mark: Mark): void {
     if (mark.isDropped) return;
     mark.isDropped = true;
+    this.#leases.noteMissedEntry(mark.group.id);
     const { clock, requestMs } = this.#context;
     clock.after(requestMs, () => {
       this.#remove(mark);

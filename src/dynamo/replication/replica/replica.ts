@@ -30,6 +30,7 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import type { StoreReport } from '../../protocol/messages/messages.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
+import type { ChangeSource } from '../register/lease-rules.ts';
 import { judgePut } from '../register/put-rules.ts';
 import { CopyObservers } from './copy-observers.ts';
 import {
@@ -44,12 +45,13 @@ import type { HintStore, NeededHint } from './hint-store.ts';
 import { HintedCopies } from './hinted-copies.ts';
 import { type Hold, KeyLocks } from './key-locks.ts';
 import { KeyMarks } from './key-marks.ts';
+import { LeaseTable } from './leases/lease-table.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
 import { StaleWrites } from './stale-writes.ts';
-import { TentativePuts } from './tentative-puts.ts';
+import { type PendingPut, TentativePuts } from './tentative-puts.ts';
 import {
   type PreparedWrite,
   type Refusal,
@@ -97,6 +99,17 @@ export interface ReplicaWriteOptions extends VersionOptions {
   readonly whenResumed?: () => Promise<void> | undefined;
 }
 
+export interface MergeOptions extends StorageOptions {
+  /** Without it, a merge that changes the copy ends the lease of its group. */
+  readonly source?: ChangeSource | undefined;
+}
+
+interface Eviction {
+  mayEvict(object: StoredObject): boolean;
+  /** Resolves when the other replicas have the tombstone. */
+  readonly replicated: PendingPut;
+}
+
 /** Identifies the write that makes a local copy durable: see Replica.whenKept(). */
 export interface WriteDurability {
   /** Sequence number of the write that produced the current state of the copy. */
@@ -117,6 +130,7 @@ export class Replica {
    * watermark.
    */
   onWidened: ((at: KeyAt) => void) | undefined;
+  readonly leases: LeaseTable;
   readonly marks: KeyMarks;
   readonly expiryMarks: ExpiryMarks;
   readonly tentative: TentativePuts;
@@ -141,9 +155,10 @@ export class Replica {
   readonly #waitingWrites = new KeyLocks();
 
   constructor(context: ReplicaContext) {
-    this.marks = new KeyMarks(context);
+    this.leases = new LeaseTable(context);
+    this.marks = new KeyMarks(context, this.leases);
     this.expiryMarks = new ExpiryMarks(context);
-    this.tentative = new TentativePuts(context);
+    this.tentative = new TentativePuts(context, this.leases);
     this.#engine = context.engine;
     this.#clock = context.clock;
     this.#view = context.view;
@@ -153,7 +168,7 @@ export class Replica {
     this.#writer = new CopyWriter(context);
     this.hybridClock = new ReplicaClock(context);
     this.writtenSlots = new WrittenSlots(this.#keyLocks);
-    this.observers = new CopyObservers(context.log, this.#writer, this.writtenSlots);
+    this.observers = new CopyObservers(context.log, this.#writer, this);
     this.#builder = new WriteBuilder(context, this);
     this.hinted = new HintedCopies(context, {
       keyLocks: this.#keyLocks,
@@ -232,7 +247,10 @@ export class Replica {
       if (this.#actor.isStale || whenResumed?.() !== undefined) return undefined;
       if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;
       if (isRefused?.()) return TOO_LATE;
-      return this.#applyWrite(keyspace, at, request, before, neededHints, writeOptions);
+      const applied = this.#applyWrite(keyspace, at, request, before, neededHints, writeOptions);
+      const source = writeOptions.tentativeUntil === undefined ? 'other' : 'put';
+      if (applied?.kind === 'minted') this.leases.noteChange(at, source);
+      return applied;
     });
     return thenOrNow(result, (each) => each ?? writeAgain());
   }
@@ -263,11 +281,15 @@ export class Replica {
   evict(
     keyspace: Keyspace,
     at: KeyAt,
-    mayEvict: (object: StoredObject) => boolean,
+    { mayEvict, replicated }: Eviction,
   ): MaybePromise<LocallyAppliedWrite | undefined> {
     return this.#withKeyLock(at, (stored) => {
       const ready = stored && this.#builder.prepareEviction(keyspace, at, stored, mayEvict);
-      return ready && toAppliedWrite(keyspace, ready, this.#put(keyspace, at, ready.step));
+      if (ready === undefined) return undefined;
+      const written = this.#put(keyspace, at, ready.step);
+      // Under a lease, the tombstone is tentative like a put, so that a full cache keeps its lease.
+      if (this.leases.findActiveAt(at) !== undefined) this.tentative.add(at, replicated);
+      return toAppliedWrite(keyspace, ready, written);
     });
   }
 
@@ -283,6 +305,7 @@ export class Replica {
   ): MaybePromise<LocallyAppliedWrite | undefined> {
     return this.#withKeyLock(at, (stored) => {
       const ready = this.#builder.prepareDiscard(at, stored, dots);
+      if (ready !== undefined) this.leases.noteChange(at, 'other');
       return ready && toAppliedWrite(keyspace, ready, this.#put(keyspace, at, ready.step));
     });
   }
@@ -323,7 +346,7 @@ export class Replica {
     keyspace: Keyspace,
     at: KeyAt,
     incoming: Buffer,
-    options?: StorageOptions,
+    options?: MergeOptions,
   ): MaybePromise<MergeResult> {
     return this.#withKeyLock(at, (before) => {
       return this.#mergeInto(keyspace, at, incoming, before, NO_HINTS, options);
@@ -490,7 +513,7 @@ export class Replica {
     incoming: Buffer,
     stored: Stored | undefined,
     neededHints: readonly NeededHint[],
-    options?: StorageOptions,
+    options?: MergeOptions,
   ): MergeResult {
     const theirs = decodeObject(incoming);
     for (const { time } of theirs.siblings) this.hybridClock.observeCopy(keyspace, time);
@@ -507,6 +530,7 @@ export class Replica {
       return { context, verdict, sequence, durable: undefined };
     }
     if (stored === undefined && merged !== theirs) this.onWidened?.(at);
+    if (isNew) this.leases.noteChange(at, options?.source ?? 'other');
     const encoded = merged === theirs ? incoming : encodeObject(merged);
     const before = stored === undefined ? EMPTY_OBJECT : ours;
     const excerpt = encoded === incoming ? options?.excerpt : undefined;

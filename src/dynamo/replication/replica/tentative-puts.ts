@@ -2,13 +2,18 @@
 // replica (register/put-rules.ts). A reader takes the local copy, waits for the latest put that is
 // pending at that moment, and merges the last attempt of that put into what it has taken. It never
 // looks at the local copy again, so a key that is written all the time starves nobody.
+//
+// While this node revokes a lease because the holder lacks a write, all its copies of the group
+// count as tentative (register/lease-rules.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import type { KeySpan } from '../../../parts/storage/engine.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { mergeCopies } from '../../protocol/keyspace.ts';
 import type { WriteOutcome } from '../../protocol/request.ts';
 import type { BaseContext } from './base-context.ts';
+import type { LeaseTable } from './leases/lease-table.ts';
 
 /**
  * The longest wait, in request timeouts. A put takes this long only if no peer can store it, and
@@ -22,17 +27,20 @@ export type PendingPut = Promise<WriteOutcome | undefined>;
 /** The puts of the fast path, which are not registered one by one (fast-path/pending-puts.ts). */
 export interface BatchedPuts {
   mayHaveSlot(at: SlotAt): boolean;
+  mayBeOpen(key: KeySpan): boolean;
   findTentative(at: KeyAt): PendingPut | undefined;
 }
 
 export class TentativePuts {
   batched: BatchedPuts | undefined;
   readonly #context: BaseContext;
+  readonly #leases: LeaseTable;
   /** The latest attempt of each key outside a batch. */
   readonly #attempts = new Map<string, PendingPut>();
 
-  constructor(context: BaseContext) {
+  constructor(context: BaseContext, leases: LeaseTable) {
     this.#context = context;
+    this.#leases = leases;
   }
 
   /** Registers an attempt. Call this in the step that writes it to the local copy. */
@@ -47,7 +55,15 @@ export class TentativePuts {
 
   /** Returns false if no key of the slot is tentative. */
   mayHaveSlot(at: SlotAt): boolean {
-    return this.#attempts.size > 0 || this.batched?.mayHaveSlot(at) === true;
+    if (this.#attempts.size > 0 || this.#leases.isWithheld(at)) return true;
+    return this.batched?.mayHaveSlot(at) === true;
+  }
+
+  /** Returns false if the key has no pending put. */
+  mayHaveKey(key: KeySpan): boolean {
+    if (this.batched?.mayBeOpen(key)) return true;
+    if (this.#attempts.size === 0) return false;
+    return this.#attempts.has(nameOfKeyAt({ keyspace: key.keyspace, key: key.view() }));
   }
 
   /**
@@ -59,10 +75,11 @@ export class TentativePuts {
     if (!this.mayHaveSlot(at)) return undefined;
     const single = this.#attempts.get(nameOfKeyAt(at));
     const batched = this.batched?.findTentative(at);
-    if (single === undefined && batched === undefined) return undefined;
+    const revoking = this.#leases.isWithheld(at) ? this.#leases.whenRevoked() : undefined;
+    if ((single ?? batched ?? revoking) === undefined) return undefined;
     return new Promise((resolve) => {
       const timer = clock.after(WAIT_TIMEOUTS * requestMs, () => resolve([]));
-      void Promise.allSettled([single, batched]).then((results) => {
+      void Promise.allSettled([single, batched, revoking]).then((results) => {
         timer.cancel();
         resolve(results.flatMap(objectsOf));
       });

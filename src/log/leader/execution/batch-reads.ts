@@ -296,8 +296,10 @@ export class BatchReads implements Reads {
 
   /** Updates the local copy, so that the next batch need not run twice. That may fail. */
   async #repair(at: KeyAt, encoded: Buffer): Promise<void> {
+    const { replica, view } = this.context;
     try {
-      await this.context.replica.merge(this.keyspace, at, encoded);
+      // The copy comes from a member of the group, which has waited for its tentative put.
+      await replica.merge(this.keyspace, at, encoded, { source: view.self });
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }

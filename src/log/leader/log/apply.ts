@@ -119,7 +119,7 @@ export class Applier {
     const { replica, view } = this.#context;
     const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
     try {
-      const options = { use: 'upkeep', excerpt } as const;
+      const options = { use: 'upkeep', excerpt, source: 'log' } as const;
       const known = view.keyspace(at.keyspace);
       // The keyspace may have become linearizable in a topology that this node has yet to learn.
       const keyspace = epoch > view.epoch ? { ...known, isLinearizable: true } : known;

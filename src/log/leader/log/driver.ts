@@ -33,6 +33,7 @@ import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { AbridgedAppends } from './abridged-appends.ts';
 import { Applier } from './apply.ts';
 import type { Candidacy, Group } from './group.ts';
+import { HolderWaits } from './holder-waits.ts';
 import type { LogContext } from './log-context.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 
@@ -56,6 +57,7 @@ export class Driver {
   readonly #context: LogContext;
   readonly #replies: RememberedReplies;
   readonly #applier: Applier;
+  readonly #holderWaits: HolderWaits;
   /** The groups that have something to send at the end of the event-loop tick. */
   #sending = new Set<Group>();
   /** The groups that get the next tick of each pace. */
@@ -69,6 +71,9 @@ export class Driver {
     this.#context = context;
     this.#replies = replies;
     this.#applier = new Applier(context, (group) => this.step(group, { kind: 'apply-paused' }));
+    this.#holderWaits = new HolderWaits(context.replica.leases, (group) => {
+      this.step(group, { kind: 'tick', pace: 'fast' });
+    });
     this.appends = new AbridgedAppends(context);
   }
 
@@ -96,6 +101,7 @@ export class Driver {
     if (first?.kind === 'persist') this.#context.rollback.shareSync();
     if (isSkipping) group.skipped = raft.applied;
     if (hasOtherMarks) this.#updateMarks(group, isSkipping);
+    this.#holderWaits.follow(group);
     this.#schedule(group);
     for (const action of actions) this.#perform(group, action);
   }

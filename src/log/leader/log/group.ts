@@ -157,7 +157,7 @@ export class Group {
   }
 }
 
-function createView({ clock, logs, view }: LogContext, group: Group): View {
+function createView({ clock, logs, replica, view }: LogContext, group: Group): View {
   return {
     isPresent: (member) => view.isPresent(member),
     isAlive: (member) => view.isAlive(member) && !view.isSilent(member),
@@ -165,6 +165,9 @@ function createView({ clock, logs, view }: LogContext, group: Group): View {
     retainedAfter: (position, member) => group.leadership?.retainedAfter(position, member),
     get expectsEntry() {
       return group.leadership?.expectsEntry === true;
+    },
+    get holder() {
+      return replica.leases.findActive(group.id)?.grant?.holder;
     },
     get epoch() {
       return view.epoch;

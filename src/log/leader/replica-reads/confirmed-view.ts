@@ -87,6 +87,10 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     return this.#keys;
   }
 
+  get expiresAt(): number {
+    return this.#keys.expiresAt;
+  }
+
   get ageMsMax(): number {
     return this.isRemote ? this.#lookStartMs - this.#openedMs : 0;
   }
@@ -186,6 +190,8 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     if (this.confirmedCount > 0) {
       this.#own?.confirmAll();
       if (!this.#isProvenByFetch(isShared)) this.#fetched?.confirmAll();
+      const isAlone = this.#openCount === 1 && this.#fetched === undefined;
+      if (isAlone) this.#dependencies.plain.counters.leases.localReads += length;
     } else if (!this.needsLeader) {
       this.#own?.load();
       this.#fetched?.load();

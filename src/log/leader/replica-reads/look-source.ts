@@ -22,6 +22,8 @@ export type Lookup = 'found' | 'absent' | 'pending' | 'unusable';
 
 /** Counts the open requests of a look. Reads are named by their indexes in the look. */
 export interface LookProgress {
+  /** The earliest expiry of the values and fields that the look has read, or 0. */
+  readonly expiresAt: number;
   beginRequest(): void;
   endRequest(): void;
   /** Reports that the read needs the leader. */

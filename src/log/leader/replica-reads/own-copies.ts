@@ -1,5 +1,6 @@
 // The objects that a view reads from the local replica. A follower may have skipped entries, so a
-// current head does not prove that its pages are current: each object from here is compared.
+// current head does not prove that its pages are current: each object from here is compared,
+// unless a lease proves it.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
@@ -7,9 +8,13 @@ import type { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { LOG } from '../../../dynamo/causality/position.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
+import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
 import { KeyLoads } from '../../../dynamo/replication/fast-path/key-loads.ts';
 import type { Fallback, Reader } from '../../../dynamo/replication/fast-path/reads/client-read.ts';
-import { mayVouchFor } from '../../../dynamo/replication/fast-path/reads/vouching.ts';
+import {
+  mayAnswerAloneFor,
+  mayVouchFor,
+} from '../../../dynamo/replication/fast-path/reads/vouching.ts';
 import { KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
 import type { Stored } from '../../../parts/storage/engine-key.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
@@ -112,10 +117,16 @@ export class OwnCopies implements LookSource, Reader<number> {
   confirmAll(): void {
     this.#largeObjects = undefined;
     if (this.#versions === undefined) return;
+    const { context, plain } = this.#dependencies;
+    const rules = plain.sets.rulesOf(this.#keyspace);
+    const found = { sequence: this.#sequence, expiresAt: this.#progress.expiresAt };
     for (const item = new ItemReader(this.#keyspace, this.#versions.view()); item.next(); ) {
+      const group = plain.sets.setOf(rules, item.key)?.lease;
+      if (group !== undefined && !isPageSpan(item.key)) group.reads.count += 1;
+      if (group?.held && mayAnswerAloneFor(context, group.held, item.key, found)) continue;
       const index = this.#indexes[item.index] as number;
       this.#progress.beginRequest();
-      this.#dependencies.plain.localReads.compare(item, this.#sequence, this, index);
+      plain.localReads.compare(item, this.#sequence, this, index);
     }
   }
 

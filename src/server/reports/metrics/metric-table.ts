@@ -225,6 +225,14 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'Reads of collections that a majority confirmed without the leader, or that then needed it.',
     (node) => node.fastPath.replicaReads,
   ],
+  kvorum_local_reads_total: [
+    'Reads that this node answered alone, as the holder of a lease.',
+    (node) => node.fastPath.leases.localReads,
+  ],
+  'kvorum_read_leases_total{event}': [
+    'Leases that this node acquired or revoked, or whose holder was late for a write of this node.',
+    (node) => node.fastPath.leases.events,
+  ],
   'kvorum_read_hedges_total{what}': [
     'Hedged reads: sent to an extra replica, won by it, denied by the budget, or sent as probes.',
     ({ hedges }) => ({

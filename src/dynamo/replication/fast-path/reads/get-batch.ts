@@ -46,6 +46,7 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
   /** Set by send(). */
   request!: Request;
   leavesAtOnce = false;
+  readonly startMs: number;
   deadlineMs: number;
   /** Sequence number of the latest copy that was read. It must be durable before clients see it. */
   lastSequence = 0;
@@ -53,7 +54,6 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
   r: number;
   readonly #dependencies: GetBatchDependencies;
   readonly #set: ReplicaSet;
-  readonly #startMs: number;
   readonly #batchNumber: number;
   /** For each read, its reader and the number by which the reader knows it. */
   readonly #readers: (PreparedReplies | Reader<number>)[] = [];
@@ -77,8 +77,8 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     this.r = set.r;
     this.#batchNumber = dependencies.repeatedItems.beginBatch();
     this.receipt = new ReadReceipt(context.view, set.rules.keyspace);
-    this.#startMs = context.clock.monotonicMs();
-    this.deadlineMs = this.#startMs + DISK_SLOW_MS;
+    this.startMs = context.clock.monotonicMs();
+    this.deadlineMs = this.startMs + DISK_SLOW_MS;
   }
 
   /** Number of reads in the batch. */
@@ -131,12 +131,12 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     const kept = this.context.replica.whenKept(keyspace, { sequence: this.lastSequence });
     if (kept !== undefined) void this.#awaitLocalDurability(kept);
     for (let i = 1; i < this.r; i++) this.askAnother(via);
-    this.watch(this.#startMs);
+    this.watch(this.startMs);
     this.#conclude();
   }
 
   protected budgetAt(nowMs: number): number {
-    return this.#startMs + this.context.requestMs - nowMs;
+    return this.startMs + this.context.requestMs - nowMs;
   }
 
   protected addResponse(member: MemberIndex, reply: PeerResponse): boolean {
@@ -186,9 +186,9 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     }
     this.items.release();
     const { gets } = this.#dependencies.meters;
-    gets.end('missing', this.#permits.missing, 0, this.#startMs);
-    gets.end('found', this.#permits.found, 0, this.#startMs);
-    gets.end('forwarded', this.#permits.forwarded, 0, this.#startMs);
+    gets.end('missing', this.#permits.missing, 0, this.startMs);
+    gets.end('found', this.#permits.found, 0, this.startMs);
+    gets.end('forwarded', this.#permits.forwarded, 0, this.startMs);
   }
 
   #finish(state: 'confirmed' | 'abandoned'): void {
@@ -242,7 +242,7 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     const permits = this.#permits;
     // Usually few reads fall back, so it does not matter which of their keys were missing.
     permits[reader.isForwarded ? 'forwarded' : permits.found > 0 ? 'found' : 'missing'] -= 1;
-    const read = new ClientRead(this.#dependencies.meters, reader, this.#startMs);
+    const read = new ClientRead(this.#dependencies.meters, reader, this.startMs);
     read.number = this.#numbers[index] as number;
     return read;
   }

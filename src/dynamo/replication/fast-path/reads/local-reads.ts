@@ -1,6 +1,8 @@
 // Reads keys of which this node is a replica: it takes the local copy, and adds its version to a
 // batch that other replicas confirm (get-batch.ts). The reply to a read of a plain value is
 // prepared at once, without an allocation. Any other read keeps its outcome in a ClientRead.
+//
+// The holder of a lease needs no batch for most copies (register/lease-rules.ts).
 
 import { ByteSpan } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
@@ -12,6 +14,7 @@ import {
 } from '../../../../parts/datatypes/strings/excerpt.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
+import { LOG } from '../../../causality/position.ts';
 import { BATCH_BYTES_MAX, type ItemReader } from '../../../protocol/messages/batch-items.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
 import { LargeCopies } from '../../hot-keys/large-copies.ts';
@@ -26,7 +29,7 @@ import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
 import { type CopyOutcome, expiryOf, outcomeOf } from './outcomes.ts';
 import { lengthOfVersion } from './read-responder.ts';
 import { ReadTally } from './read-tally.ts';
-import { mayVouchFor } from './vouching.ts';
+import { type FoundState, mayAnswerAloneFor, mayVouchFor } from './vouching.ts';
 
 /** Maximum size of a copy that a batched read decodes, and holds until it is confirmed. */
 const HEAD_BYTES_MAX = 16 * 1024;
@@ -41,6 +44,8 @@ const PAGED_BYTES_MAX = 1024 * 1024;
 /** Scratch objects for the copy of a head. */
 const head = new ByteSpan();
 const headCopy = new PlainObject();
+/** A scratch object that is reused for each read. */
+const foundState: FoundState = { sequence: 0, expiresAt: 0 };
 
 interface OfferedRead {
   readonly set: ReplicaSet;
@@ -51,14 +56,25 @@ interface OfferedRead {
 
 export class LocalReads {
   /** The reads of this tick that have needed no other replica. */
-  readonly finalReads: ReadTally;
+  readonly #finalReads: ReadTally;
+  /** The same for the reads whose replies could not be prepared. */
+  #finalOutcomes: ClientRead[] = [];
   readonly #dependencies: GetBatchDependencies & DeferredReadDependencies;
   readonly #largeCopies: LargeCopies;
 
   constructor(dependencies: DeferredReadDependencies) {
     this.#dependencies = { ...dependencies, repeatedItems: new RepeatedItems() };
     this.#largeCopies = new LargeCopies(dependencies);
-    this.finalReads = new ReadTally(dependencies.meters);
+    this.#finalReads = new ReadTally(dependencies.meters);
+  }
+
+  /** Finishes the reads that have needed no other replica. */
+  endTick(): void {
+    this.#finalReads.flush();
+    if (this.#finalOutcomes.length === 0) return;
+    const reads = this.#finalOutcomes;
+    this.#finalOutcomes = [];
+    for (const read of reads) read.confirm();
   }
 
   /** Implements FastPathRequests.get(). `deferred` is the read, if it has waited for the disk. */
@@ -66,6 +82,7 @@ export class LocalReads {
     const { context, copies, openPuts, sets } = this.#dependencies;
     if (sets.readableOf(set).length < set.r - 1 || openPuts.isResumed(key)) return false;
     this.#makeRoom(set);
+    if (set.lease !== undefined) set.lease.reads.count += 1;
     const peeked = copies.peek(key);
     if (copies.isOnDisk) {
       return (
@@ -84,11 +101,12 @@ export class LocalReads {
       const outcome = this.#decodeHead(key, askedMs);
       if (outcome === undefined) return false;
       const read = deferred?.endWait() ?? this.#createRead(replies).begin(false);
-      const batch = this.#batchOf(set);
-      read.expected = { ...outcome, receipt: batch.receipt };
-      batch.addVersion(key, stored, lengthOfVersion(stored.view()), sequence);
-      batch.watchExpiry(expiryOf(outcome), askedMs);
-      batch.addReader(read, 0);
+      const isFinal = outcome.kind === 'found' && this.#answersAlone(set, key, expiryOf(outcome));
+      const batch = isFinal ? undefined : this.#batchOf(set);
+      read.expected = { ...outcome, receipt: batch?.receipt ?? set.rules.ownReceipt };
+      batch?.addVersion(key, stored, lengthOfVersion(stored.view()), sequence);
+      batch?.watchExpiry(expiryOf(outcome), askedMs);
+      this.#addOutcome(batch, read);
       return true;
     }
     if (isKnown && openPuts.mayHaveLost(key, copy, sequence)) return false;
@@ -100,7 +118,10 @@ export class LocalReads {
     // The outcome for a kept value that is too large for a prepared reply refers to that value.
     const isLarge = isFound && copies.isValueStable && copy.valueLength > replies.valueBytesMax;
     const read = deferred?.endWait() ?? (isLarge ? this.#createRead(replies).begin() : undefined);
-    const isFinal = set.r === 1 && !isLarge && sequence <= context.engine.durableSequence();
+    const isFinal =
+      set.r === 1
+        ? sequence <= context.engine.durableSequence()
+        : this.#answersAlone(set, key, isKnown ? copy.expiresAt : 0, isKnown ? copy : undefined);
     const batch = isFinal ? undefined : this.#batchOf(set);
     batch?.addVersion(key, stored, isKnown ? copy.versionEnd - copy.from : 0, sequence);
     if (isFound) batch?.watchExpiry(copy.expiresAt, askedMs);
@@ -114,8 +135,19 @@ export class LocalReads {
       return true;
     }
     read.expected = isFound ? foundOutcome(copies, receipt) : missingOutcome(known, receipt);
-    if (batch === undefined) read.confirm();
-    else batch.addReader(read, 0);
+    this.#addOutcome(batch, read);
+    return true;
+  }
+
+  /** Whether a lease proves the copy that was just found. `copy` is given if it has been parsed. */
+  #answersAlone(set: ReplicaSet, key: KeySpan, expiresAt: number, copy?: PlainObject): boolean {
+    const lease = set.lease?.held;
+    if (lease === undefined) return false;
+    const { context, copies, counters } = this.#dependencies;
+    foundState.sequence = copy?.dotActor === LOG ? 0 : copies.sequence;
+    foundState.expiresAt = expiresAt;
+    if (!mayAnswerAloneFor(context, lease, key, foundState)) return false;
+    counters.leases.localReads += 1;
     return true;
   }
 
@@ -148,20 +180,22 @@ export class LocalReads {
     headCopy.readAnyType(paged.stored, 0, paged.stored.length);
     const bytes = this.#readPaged(paged, key, replies);
     if (bytes === undefined) return false;
-    const batch = this.#batchOf(set);
-    batch.addVersion(key, head, headCopy.versionEnd, copies.sequence);
-    batch.watchExpiry(expiresAt, askedMs);
+    const isFinal = this.#answersAlone(set, key, expiresAt, headCopy);
+    const batch = isFinal ? undefined : this.#batchOf(set);
+    const receipt = batch?.receipt ?? set.rules.ownReceipt;
+    batch?.addVersion(key, head, headCopy.versionEnd, copies.sequence);
+    batch?.watchExpiry(expiresAt, askedMs);
     if (bytes.excerpt !== undefined || bytes.value.length > replies.valueBytesMax) {
       const read = this.#createRead(replies).begin(bytes.value.length > 0);
-      read.expected = paged.toOutcome(bytes, batch.receipt);
-      batch.addReader(read, 0);
+      read.expected = paged.toOutcome(bytes, receipt);
+      this.#addOutcome(batch, read);
       return true;
     }
     const value = new ByteSpan();
     const found = { isValueStable: true, value, expiresAt, dot, time, context: new ByteSpan() };
     value.pointAt(bytes.value);
     headCopy.pointAtContext(found.context);
-    this.#addPrepared(batch, replies, replies.expectValue(found, batch.receipt, false), true);
+    this.#addPrepared(batch, replies, replies.expectValue(found, receipt, isFinal), true);
     return true;
   }
 
@@ -232,7 +266,13 @@ export class LocalReads {
     const kind = replies.isForwarded ? 'forwarded' : isFound ? 'found' : 'missing';
     meters.gets.begin(0);
     if (batch !== undefined) batch.addPrepared(replies, number, kind);
-    else this.finalReads.add(kind, this.finalReads.startMs ?? context.clock.monotonicMs());
+    else this.#finalReads.add(kind, this.#finalReads.startMs ?? context.clock.monotonicMs());
+  }
+
+  /** Without a batch, the outcome is final. It replaces the reply after the caller has returned. */
+  #addOutcome(batch: GetBatch | undefined, read: ClientRead): void {
+    if (batch !== undefined) batch.addReader(read, 0);
+    else if (this.#finalOutcomes.push(read) === 1) this.#dependencies.scheduler.awaitTickEnd();
   }
 
   /** Ends the batch of the set if it is large. After an early batch, reads go to another node. */
@@ -245,8 +285,11 @@ export class LocalReads {
 
   #batchOf(set: ReplicaSet): GetBatch {
     if (set.gets === undefined) {
-      set.gets = new GetBatch(this.#dependencies, set);
-      this.#dependencies.scheduler.sendLater(set);
+      const { context, scheduler } = this.#dependencies;
+      const batch = new GetBatch(this.#dependencies, set);
+      set.gets = batch;
+      scheduler.sendLater(set);
+      if (set.lease?.countRoundTrip(batch.startMs)) context.replica.leases.onDemand(set.lease);
     }
     return set.gets as GetBatch;
   }

@@ -1,0 +1,119 @@
+// Which node holds a lease, which reads it answers alone, and what that costs in frames.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import { LEASE_RELEASE } from '../../../../../src/dynamo/protocol/messages/lease-messages.ts';
+import type { Value } from '../../../../cluster/redis-client.ts';
+import { CostScenario } from '../../../../scenarios/test-cost-scenario.ts';
+import { LeaseScenario } from '../../../../scenarios/test-lease-scenario.ts';
+
+test('1,000 GETs in a second take at most 100 frames, and an idle cluster sends none', async () => {
+  const s = await CostScenario.start(3);
+  const client = s.cluster.connect('n2');
+  const countFrames = async (work: () => Promise<unknown>) => {
+    return [...(await s.costsOf(work)).values()].reduce((sum, { frames }) => sum + frames, 0);
+  };
+  const frames = await countFrames(async () => {
+    for (let count = 0; count < 1_000; count++) {
+      client.request(['GET', `k${count}`], (reply) => equal(reply, null));
+      await s.world.runFor(1);
+    }
+  });
+  ok(frames <= 100, `${frames} frames`);
+  await s.world.runFor(500);
+  equal(await countFrames(() => s.world.runFor(3_000)), 0);
+});
+
+test('the holder answers reads of strings and collections alone', async () => {
+  const s = await LeaseScenario.held('n2');
+  const large = 'x'.repeat(200_000);
+  const fields = Array.from({ length: 300 }, (_, at) => `f${at} ${'v'.repeat(100)}`).join(' ');
+  const writes = ['SET a 1', 'SET b 2 EX 1000', `SET large ${large}`, 'SET gone 1', 'DEL gone'];
+  writes.push('HSET small f v', `HSET paged ${fields}`, 'ZADD z 1 m', 'SADD s m', 'RPUSH l e');
+  for (const write of writes) await s.run('n3', write);
+  await s.world.runFor(1_500);
+  const reads: Record<string, Value> = {
+    'GET a': '1',
+    'GET k': '1',
+    'GET gone': null,
+    'GET absent': null,
+    'STRLEN large': large.length,
+    'MGET a absent b': ['1', null, '2'],
+    'EXISTS a small absent': 2,
+    'TTL a': -1,
+    'TTL small': -1,
+    'TYPE z': 'zset',
+    'HGETALL small': ['f', 'v'],
+    'HGET paged f200': 'v'.repeat(100),
+    'ZRANGE z 0 -1': ['m'],
+    'SISMEMBER s m': 1,
+    'LRANGE l 0 -1': ['e'],
+  };
+  for (const [command, reply] of Object.entries(reads)) {
+    deepEqual([command, await s.read('n1', command)], [command, { reply, isLocal: true }]);
+  }
+  equal(s.countersOf('n1').acquired, 1);
+});
+
+test('a majority confirms keys that have expired or expire soon', async () => {
+  const s = await LeaseScenario.held();
+  for (const write of ['SET a 1 EX 5', 'HSET h f v', 'EXPIRE h 5']) await s.run('n1', write);
+  await s.world.runFor(200);
+  deepEqual(await s.read('n1', 'GET a'), { reply: '1', isLocal: false });
+  deepEqual(await s.read('n1', 'HGET h f'), { reply: 'v', isLocal: false });
+  await s.world.runFor(5_000);
+  deepEqual(await s.read('n1', 'GET a'), { reply: null, isLocal: false });
+});
+
+test('the lease follows the clients, and spread clients get none', async () => {
+  const s = await LeaseScenario.start();
+  const stops = s.cluster.names.map((name) => s.keepReading(name));
+  await s.world.runFor(2_000);
+  deepEqual(
+    s.cluster.names.map((name) => s.countersOf(name).acquired),
+    [0, 0, 0],
+  );
+  stops[0]?.();
+  stops[1]?.();
+  await s.untilHeld('n3');
+  stops[2]?.();
+  s.keepReading('n1');
+  await s.untilHeld('n1');
+  equal((await s.read('n3', 'GET k')).isLocal, false);
+});
+
+test('on six nodes, a node holds the leases of all its groups', async () => {
+  const s = await LeaseScenario.start({}, 6);
+  const keys = Array.from({ length: 200 }, (_, at) => `k${at}`);
+  const own = keys.filter((key) => s.cluster.holders(`0/${key}`).includes('n1'));
+  const groups = new Map(own.map((key) => [s.cluster.holders(`0/${key}`).toSorted().join(), key]));
+  for (const key of groups.values()) s.keepReading('n1', [key]);
+  await s.world.runFor(1_000);
+  equal(s.countersOf('n1').acquired, groups.size);
+  for (const key of groups.values()) {
+    const outsider = s.cluster.names.find((name) => !s.cluster.holders(`0/${key}`).includes(name));
+    for (const name of s.cluster.holders(`0/${key}`)) s.delay(name, 'n1', 10);
+    await s.run(outsider as string, `SET ${key} new`);
+    equal(await s.run('n1', `GET ${key}`), 'new');
+    await s.world.runFor(50);
+    deepEqual(await s.read('n1', `GET ${key}`), { reply: 'new', isLocal: true });
+  }
+});
+
+const WITHOUT_LEASES = {
+  'a strict keyspace': { keyspaces: [{ ...DEFAULT_KEYSPACE, isSloppy: false }] },
+  'a linearizable keyspace': { keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true }] },
+  'a cluster in two data centers': { dataCenters: ['east', 'east', 'west'] },
+  'a cluster with an earlier release': { release: LEASE_RELEASE - 1 },
+};
+
+for (const [name, options] of Object.entries(WITHOUT_LEASES)) {
+  test(`${name} has no leases`, async () => {
+    const s = await LeaseScenario.start(options);
+    s.keepReading('n1');
+    const sent = await s.record(() => s.world.runFor(500));
+    ok(sent.length > 50);
+    ok(sent.every(({ kind }) => kind !== 'request-lease'));
+  });
+}

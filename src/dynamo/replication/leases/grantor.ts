@@ -1,0 +1,72 @@
+// Decides the requests of other primaries for the lease of a group (register/lease-rules.ts).
+//
+// A node has one grant for a group at a time, and a second request of the same member is refused
+// too. So a late request cannot replace a grant that is in use.
+
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
+import type { GrantRequest, LeaseReply } from '../../protocol/messages/lease-messages.ts';
+import { deservesLease } from '../register/lease-rules.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { Grant } from '../replica/leases/grant.ts';
+import type { GroupLease } from '../replica/leases/group-lease.ts';
+
+/** After a holder has delayed a write for long, the group gets no lease for this time. */
+const LATE_HOLDER_PAUSE_MS = 2_000;
+
+export class Grantor {
+  readonly #context: ReplicationContext;
+
+  constructor(context: ReplicationContext) {
+    this.#context = context;
+  }
+
+  decide(group: GroupLease, request: GrantRequest, sender: MemberIndex): MaybePromise<LeaseReply> {
+    const { clock, replica, view } = this.#context;
+    const { id, isRenewal, reads } = request;
+    const { grant, held } = group;
+    const nowMs = clock.monotonicMs();
+    const own = { reads: group.reads.measure(nowMs), puts: group.puts.measure(nowMs) };
+    if (!deservesLease(reads, own, isRenewal)) return decided(false);
+    if (isRenewal) return decided(grant?.holder === sender && grant.id === id && grant.tryRenew());
+    const isFree = grant === undefined && held === undefined;
+    if (!isFree || nowMs < group.grantsFromMs || view.isSlow(sender)) return decided(false);
+    this.#begin(group, sender, id);
+    // The holder may lack entries that were committed before. Its comparison finds their objects.
+    const options = { sender, includesDropped: true, mayMissIntents: false };
+    const applying = replica.marks.whenAllApplied(group.id.keyspace, options);
+    if (applying === undefined) return decided(true);
+    return applying.then(
+      () => decided(true),
+      () => decided(false),
+    );
+  }
+
+  #begin(group: GroupLease, holder: MemberIndex, id: number): void {
+    const { clock, peers, replica, requestMs } = this.#context;
+    const { events } = replica.leases.counters;
+    const requestEnd = async () => {
+      events.revoked += 1;
+      const request = { kind: 'revoke-lease', group: group.id } as const;
+      const response = await callPeer(peers, holder, request, requestMs);
+      // A holder that does not respond may only be paused or cut off, so its lease must expire.
+      if (response.kind === 'lease-ended') grant.end();
+    };
+    const onEnd = () => {
+      if (grant.isHolderLate) {
+        events.late += 1;
+        group.grantsFromMs = clock.monotonicMs() + LATE_HOLDER_PAUSE_MS;
+      }
+      group.grant = undefined;
+      replica.leases.update(group);
+    };
+    const grant: Grant = new Grant(clock, { holder, id, requestEnd, onEnd });
+    group.grant = grant;
+    replica.leases.update(group);
+  }
+}
+
+function decided(isGranted: boolean): LeaseReply {
+  return { kind: 'lease-decided', isGranted };
+}

@@ -1,0 +1,117 @@
+// The rules by which one primary of a replica group, the _holder_, answers reads alone. The two
+// other primaries, the _grantors_, promise for a short time that no client learns of a write which
+// the holder lacks. replication/leases/ keeps that state, and sim/models/ checks these rules.
+//
+//   a put of a grantor    n2 ──► holder ──► n2 ──► n3   It is tentative until the holder has it.
+//   an entry of the log   It commits only when the holder has logged it, and so marks its keys.
+//   any other change      The grantor revokes the lease, and shows no copy until that is done.
+//   earlier writes        The holder confirms the reads of a slot until a comparison ends equal.
+//
+// It would not be enough for a put to wait for the holder. If both grantors had it first, they
+// would confirm a read of it, and the holder could return the older value afterwards.
+//
+// The holder is never ahead of a majority either. A copy from a grantor is on two primaries, and
+// its own put is tentative until a grantor has it. Any other change ends the lease.
+//
+// Sources: Gray, Cheriton: "Leases" (SOSP 1989). Moraru, Andersen, Kaminsky: "Paxos Quorum Leases"
+// (SoCC 2014). Baker et al.: "Megastore" (CIDR 2011), for the slots that a replica has completely.
+
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
+import { EXPIRY_MARK_MS } from './expiry-rules.ts';
+import { isSettledByOnePeer } from './put-rules.ts';
+
+/** How long a holder uses a lease, from the time of its request. */
+export const LEASE_MS = 175;
+/**
+ * A grantor honors it for a fifth longer, from the arrival of the request. That covers two clocks
+ * which chrony slews in opposite directions at its highest rate.
+ */
+export const HONORED_MS = 1.2 * LEASE_MS;
+/** A grantor renews no lease for which a write has waited this long, so none waits for 0.3 s. */
+export const PATIENCE_MS = 70;
+
+/** Whether a keyspace has N = 3, R = W = 2, a sloppy quorum and the conflict rule `latest`. */
+export function allowsLeases(keyspace: Keyspace, dataCenter: string): boolean {
+  const { isDropped, isLinearizable, isSloppy, merge, n } = keyspace;
+  if (n !== 3 || !isSloppy || isLinearizable || isDropped || merge !== undefined) return false;
+  return (['R', 'W'] as const).every((level) => {
+    const need = defaultRequirement(keyspace, level, dataCenter);
+    return need !== undefined && isSettledByOnePeer(keyspace, need);
+  });
+}
+
+/** A reading of both clocks of a node. */
+export interface ClockReading {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
+}
+
+/**
+ * Whether a lease that was requested at `asked` still lasts. The monotonic clock of a suspended
+ * machine may stand still, so the wall clock must agree. Read both after the read has arrived.
+ */
+export function isLeaseRunning(asked: ClockReading, now: ClockReading): boolean {
+  return now.monotonicMs - asked.monotonicMs < LEASE_MS && now.wallMs - asked.wallMs < LEASE_MS;
+}
+
+/** What a holder knows about a copy for which it may vouch (read-rules.ts). */
+export interface HeldCopy {
+  /** Whether both grantors have granted the lease without a gap, and it is still running. */
+  readonly isLeased: boolean;
+  /** Whether the slot has been equal on all three primaries since the lease began. */
+  readonly isComplete: boolean;
+  /** Whether a put of the holder itself may still be repeated, or is on no other primary. */
+  readonly isTentative: boolean;
+  readonly isDurable: boolean;
+  /** See isNearExpiry(). */
+  readonly isNearExpiry: boolean;
+}
+
+export function mayAnswerAlone(copy: HeldCopy): boolean {
+  const { isComplete, isDurable, isLeased, isNearExpiry, isTentative } = copy;
+  return isLeased && isComplete && isDurable && !isTentative && !isNearExpiry;
+}
+
+/** Whether a value has expired or expires soon. Only a majority decides that (expiry-rules.ts). */
+export function isNearExpiry(expiresAt: number, nowMs: number): boolean {
+  return expiresAt !== 0 && expiresAt <= nowMs + EXPIRY_MARK_MS;
+}
+
+/**
+ * Returns the primaries to which a coordinator may send a write at once. The other primaries and
+ * the fallbacks get it when `holder` has stored it, or when the grant has ended.
+ */
+export function chooseFirstReceivers(
+  others: readonly MemberIndex[],
+  holder: MemberIndex | undefined,
+): readonly MemberIndex[] {
+  return holder === undefined ? others : [holder];
+}
+
+/**
+ * Where the change of a local copy comes from: a tentative put of this node, a committed entry, a
+ * member whose copy is not tentative, or anything else, such as a direct write or a fallback.
+ */
+export type ChangeSource = 'put' | 'log' | MemberIndex | 'other';
+
+/** Whether a lease of the group with these members survives a change on any one of them. */
+export function keepsLease(source: ChangeSource, members: readonly MemberIndex[]): boolean {
+  return typeof source === 'number' ? members.includes(source) : source !== 'other';
+}
+
+/** The requests that a primary gets for a group in a second. */
+export interface Demand {
+  readonly reads: number;
+  readonly puts: number;
+}
+
+/**
+ * Whether a member with `reads` a second gains more from a lease than the grantor's clients lose.
+ * A renewal needs a smaller lead, so that a lease near the threshold stays.
+ */
+export function deservesLease(reads: number, grantor: Demand, isRenewal: boolean): boolean {
+  const lead = isRenewal ? 1.2 : 1.5;
+  return reads >= lead * Math.max(grantor.reads, grantor.puts / 2);
+}
