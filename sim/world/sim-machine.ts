@@ -6,6 +6,7 @@ import { assert } from '../../src/base/assert.ts';
 import type { Host, Log, LogFields } from '../../src/base/host/host.ts';
 import { runJob as compaction } from '../../src/cluster/node/expiry/filtered-compaction.ts';
 import { runJob as flush } from '../../src/cluster/node/expiry/filtered-flush.ts';
+import { runJob as load } from '../../src/cluster/node/expiry/filtered-load.ts';
 import { runJob as transfer } from '../../src/cluster/node/expiry/filtered-transfer.ts';
 import { runJob as merge } from '../../src/dynamo/merge/merge-job.ts';
 import { runJob as scrub } from '../../src/parts/storage/scrub/scrub-job.ts';
@@ -36,7 +37,15 @@ export interface LogLine {
 }
 
 /** The background jobs of a node. The real host uses `FILTERED_JOBS`. */
-const JOB_BODIES: JobBodies = { flush, scrub, compaction, send: transfer, receive: transfer };
+const JOB_BODIES: JobBodies = {
+  flush,
+  scrub,
+  compaction,
+  send: transfer,
+  receive: transfer,
+  load,
+  build: load,
+};
 
 /**
  * Only the built-in merge functions are available, because user modules would be loaded from the

@@ -267,6 +267,7 @@ export const LAYERS: readonly Layer[] = [
     may: [
       ...BELOW_REPLICATION,
       'src/log/raft/majority.ts',
+      'src/parts/rdb/', // A load builds collections from their payloads.
       'src/dynamo/replication/',
       'src/log/leader/',
     ],

@@ -28,6 +28,7 @@ import type { ReplicaReader } from '../../log/leader/replica-reads/replica-reade
 import type { Proposer } from '../consensus/proposer.ts';
 import type { SizeLimits } from '../keyspace/eviction/size-limits.ts';
 import { type KeyStatistics, keyFigures } from '../keyspace/listing/key-counts.ts';
+import type { Loads } from '../keyspace/load/loads.ts';
 import type { Snapshots } from '../keyspace/snapshot/snapshots.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import type { AgreedTopology } from '../topology/topology.ts';
@@ -75,6 +76,7 @@ export class Node implements Store {
   readonly replicaReads: ReplicaReader;
   readonly transactions: Transactions;
   readonly backup: Backup;
+  readonly loads: Loads;
   readonly snapshots: Snapshots;
   readonly feed: ChangeFeed;
   readonly limits: SizeLimits;
@@ -105,6 +107,7 @@ export class Node implements Store {
     this.replicaReads = components.replicaReads;
     this.transactions = components.transactions;
     this.backup = components.backup;
+    this.loads = components.loads;
     this.snapshots = components.snapshots;
     this.feed = components.feed;
     this.limits = components.limits;

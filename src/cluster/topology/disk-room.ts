@@ -1,4 +1,4 @@
-// The one rule that says whether data fits on the disks. Every plan is checked by it.
+// The one rule that says whether data fits on the disks. Every plan and load is checked by it.
 //
 //   free + dead  ≥  what the disk gains  +  a margin for the estimate  +  the reserve of moves
 //
@@ -56,11 +56,16 @@ const MARGIN_SHARE = 0.05;
 /** Two of the sixteen tranches of a migration are stored on their old and their new nodes. */
 const IN_TRANSIT_SHARE = 2 / 16;
 
-export function forecastRoom(changes: readonly DataChange[]): RoomForecast {
+type ChangeKind = 'move' | 'load';
+
+export function forecastRoom(
+  changes: readonly DataChange[],
+  kind: ChangeKind = 'move',
+): RoomForecast {
   const known = changes.filter(hasDisk);
   const fileSystems = new Map(
     [...Map.groupBy(known, ({ disk }) => disk.id)].map(([id, sharers]) => {
-      return [id, forecastFileSystem(sharers)];
+      return [id, forecastFileSystem(sharers, kind)];
     }),
   );
   const machines = Map.groupBy(changes, ({ node }) => machineOf(node));
@@ -81,7 +86,7 @@ function hasDisk(change: DataChange): change is KnownChange {
   return change.disk !== undefined;
 }
 
-function forecastFileSystem(sharers: readonly KnownChange[]) {
+function forecastFileSystem(sharers: readonly KnownChange[], kind: ChangeKind) {
   const totalBytes = Math.max(...sharers.map(({ disk }) => disk.totalBytes));
   const freeBytes = Math.min(...sharers.map(({ disk }) => disk.freeBytes));
   const deadBytes = sumOf(sharers, ({ disk }) => disk.deadBytes);
@@ -103,7 +108,7 @@ function forecastFileSystem(sharers: readonly KnownChange[]) {
   if (missingBytes === 0) return { figures };
   const names = [...new Set(sharers.map(({ node }) => machineOf(node)))].join(', ');
   const shortage =
-    `the disk of ${names} lacks ${formatByteSize(missingBytes)} (the move needs ` +
+    `the disk of ${names} lacks ${formatByteSize(missingBytes)} (the ${kind} needs ` +
     `${formatByteSize(neededBytes)} and a reserve of ${formatByteSize(reserveBytes)}, ` +
     `but finds ${formatByteSize(Math.max(0, availableBytes))})`;
   return { figures, shortage };

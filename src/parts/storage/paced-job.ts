@@ -3,7 +3,7 @@
 
 import type { Clock, Job, Jobs } from '../../base/host/host.ts';
 
-export type JobKind = 'flush' | 'compaction' | 'scrub' | 'transfer';
+export type JobKind = 'flush' | 'compaction' | 'scrub' | 'transfer' | 'backup';
 
 export interface JobHost {
   readonly jobs: Jobs;

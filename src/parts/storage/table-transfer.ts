@@ -88,7 +88,12 @@ export interface IncomingTable {
    * gets `rules` (transfer/transfer-job.ts).
    */
   verify(range: TransferRange, rules: unknown): Promise<unknown>;
-  /** Reads a value of the verified table. */
+  /**
+   * Writes the files on this node, instead of append() and verify(). The job gets `rules`, which
+   * yield about `entries` entries. Resolves with its result, or with undefined if they yield none.
+   */
+  build(entries: number, rules: unknown): Promise<unknown>;
+  /** Reads a value of the verified or built table. */
   get(at: EngineKey): Promise<Buffer | undefined>;
   /**
    * Adds the table below all other entries, in one change of the manifest. Resolves with false if
@@ -122,7 +127,7 @@ export interface TableTransfers {
    * (transfer/transfer-job.ts). Throws CORRUPTION if a slot of the range is damaged.
    */
   send(range: TransferRange, order: TableOrder, rules: unknown): OutgoingTable;
-  /** Prepares for a table from another engine. Throws the errors of Engine.write(). */
+  /** Prepares for a table from another engine or a load. Throws the errors of Engine.write(). */
   receive(range: TransferRange): IncomingTable;
   /** Runs `work` between two compactions. Rejects as it does, or with CLOSED. */
   withoutCompactions<Result>(work: () => Promise<Result>): Promise<Result>;

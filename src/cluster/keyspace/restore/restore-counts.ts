@@ -6,7 +6,8 @@ import { hasExpired } from '../../../base/expiry.ts';
 import type { Glob } from '../../../base/glob.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { unhiddenSiblings } from '../../../dynamo/causality/siblings.ts';
-import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { type Chunk, readChunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
@@ -49,6 +50,18 @@ export function addCounts(sum: RestoreCounts, counts: Readonly<RestoreCounts>): 
 export function classifyObject(saved: StoredObject, nowMs: number): SavedState {
   if (visibleSiblings(saved, nowMs).length > 0) return 'live';
   return unhiddenSiblings(saved).every(({ isTombstone }) => isTombstone) ? 'absent' : 'expired';
+}
+
+/** Returns the values of a saved object that a restore writes, oldest first. */
+export function selectRestoredValues(
+  { conflictRule }: Keyspace,
+  saved: StoredObject,
+  nowMs: number,
+): Sibling[] {
+  const newestFirst = visibleSiblings(saved, nowMs);
+  // A collection has no siblings after its next change, so it is restored alone or not at all.
+  if (conflictRule === 'latest' || newestFirst[0]?.isCollection) return newestFirst.slice(0, 1);
+  return newestFirst.filter(({ isCollection }) => !isCollection).reverse();
 }
 
 export function classifyLastChunk({ value }: Chunk, nowMs: number): SavedState {

@@ -52,6 +52,7 @@ import {
   type KeyOutcome,
   type RestoreCounts,
   type SavedState,
+  selectRestoredValues,
 } from './restore-counts.ts';
 import type { RestoreWrites } from './restore-writes.ts';
 
@@ -242,7 +243,7 @@ export class Restorer {
     const state = classifyObject(saved, nowMs);
     if (state !== 'live') return await this.#restoreAbsence(request, pair, state);
     const liveValues = visibleSiblings(present, nowMs);
-    const wanted = this.#valuesIn(pair, nowMs);
+    const wanted = selectRestoredValues(this.#view.keyspace(at.keyspace, at.slot), saved, nowMs);
     const missingValues = wanted.filter((value) => !liveValues.some((each) => isSame(each, value)));
     const isIdentical = missingValues.length === 0 && liveValues.length === wanted.length;
     const [value] = wanted;
@@ -284,15 +285,6 @@ export class Restorer {
   #chooseCondition({ extent, keyspace, time }: RestoreRequest): Partial<WriteRequest> {
     const { isLinearizable } = this.#view.keyspace(keyspace);
     return isLinearizable ? LINEARIZABLE_WRITE_OPTIONS[extent] : { before: time };
-  }
-
-  /** Returns the key's unexpired values in the backup, oldest first. */
-  #valuesIn({ at, saved }: DecodedPair, nowMs: number): Sibling[] {
-    const newestFirst = visibleSiblings(saved, nowMs);
-    const { conflictRule } = this.#view.keyspace(at.keyspace, at.slot);
-    // A collection has no siblings after its next change, so it is restored alone or not at all.
-    if (conflictRule === 'latest' || newestFirst[0]?.isCollection) return newestFirst.slice(0, 1);
-    return newestFirst.filter(({ isCollection }) => !isCollection).reverse();
   }
 
   /** Returns whether the value was written; a client may have written the key first. */

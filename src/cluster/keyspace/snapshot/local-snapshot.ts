@@ -122,8 +122,9 @@ export class LocalSnapshot {
     after,
   }: ChangesRequest): Promise<ChangesReply | undefined> {
     const { keyCounts, position } = this.#stateOf(keyspace);
-    const changedSince = this.#context.rollback.sequenceOf(since);
-    if (changedSince === undefined) return undefined;
+    const listedUpTo = this.#context.rollback.sequenceOf(since);
+    if (listedUpTo === undefined) return undefined;
+    const changedSince = this.#context.engine.transfers.rewind(listedUpTo);
     // A flush drops its keys without a record of each.
     if (!since.watermark.equals(position.watermark)) return undefined;
     const wanted = new Set(slots);

@@ -36,6 +36,7 @@ import { SizeLimits } from '../../keyspace/eviction/size-limits.ts';
 import { hasCopies } from '../../keyspace/flush/erase-copies.ts';
 import { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
 import { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
+import { Loads } from '../../keyspace/load/loads.ts';
 import { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
 import { Snapshots } from '../../keyspace/snapshot/snapshots.ts';
 import type { PlacedTopology } from '../../topology/placed-topology.ts';
@@ -111,6 +112,7 @@ export class Components {
   readonly replicaReads: ReplicaReader;
   readonly transactions: Transactions;
   readonly backup: Backup;
+  readonly loads: Loads;
   readonly snapshots: Snapshots;
   readonly feed: ChangeFeed;
   readonly limits: SizeLimits;
@@ -233,10 +235,8 @@ export class Components {
     this.cluster = new LiveClusterInfo({ map, identity, servesReads, yieldsClients });
     const sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
     this.keyspaceRequests = new KeyspaceRequests(context, { map, coordinator, sendRequest });
-    this.backup = new Backup(context, sendRequest, {
-      write: (request) => store.write(request),
-      runOnPages,
-    });
+    this.backup = new Backup(context, sendRequest, { write: store.write.bind(store), runOnPages });
+    this.loads = this.#createLoads(runOnPages);
     this.snapshots = this.#createSnapshots(requestWithin);
     this.tombstoneCollector = new TombstoneCollector(context, {
       sendRequest,
@@ -421,6 +421,17 @@ export class Components {
       requestWithin,
       settleLog: (group) => this.log.settle(group),
       listKeyspaces: () => this.map.topology.served,
+    });
+  }
+
+  #createLoads(runOnPages: RunOnPages): Loads {
+    return new Loads(this.context, {
+      jobs: this.host.jobs,
+      calls: this.servers,
+      limits: this.limits,
+      runOnPages,
+      timeLeadMs: () => this.map.time.leadMs(),
+      findShortages: (keyspace, bytes) => this.control.room.findShortagesOfLoad(keyspace, bytes),
     });
   }
 

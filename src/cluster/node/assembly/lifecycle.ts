@@ -54,6 +54,7 @@ export async function stopComponents(node: Components): Promise<void> {
   node.leases.close();
   const guardClosed = node.addressGuard.close();
   node.intents.close();
+  node.loads.close();
   node.sweeper.close();
   node.plain.hotKeys.close();
   node.context.fieldExpirer.close();

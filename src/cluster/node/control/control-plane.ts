@@ -55,6 +55,7 @@ export class ControlPlane {
   readonly proposer: Proposer;
   readonly controller: Controller;
   readonly members: MemberChanges;
+  readonly room: RoomGuard;
   readonly partitionPolicy: PartitionPolicy;
   readonly #map: ClusterMap;
   readonly #releaseRecorder: ReleaseRecorder;
@@ -81,6 +82,7 @@ export class ControlPlane {
     this.#transfers = new TransferSurvey({ ...dependencies, bytesPerSecondMax });
     const survey = new DiskSurvey({ ...dependencies, engine, transfers: this.#transfers });
     const room = new RoomGuard({ map, clock, survey, bytesMax: dependencies.sizes.bytesMax });
+    this.room = room;
     const controller = new Controller({
       map,
       clock,

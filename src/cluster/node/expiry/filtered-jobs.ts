@@ -10,4 +10,6 @@ export const FILTERED_JOBS: Readonly<Record<string, string>> = {
   compaction: new URL('./filtered-compaction.ts', import.meta.url).href,
   send: new URL('./filtered-transfer.ts', import.meta.url).href,
   receive: new URL('./filtered-transfer.ts', import.meta.url).href,
+  load: new URL('./filtered-load.ts', import.meta.url).href,
+  build: new URL('./filtered-load.ts', import.meta.url).href,
 };

@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../../../base/ids.ts';
+import { LOAD_PIECE, LOAD_STEP } from '../../../cluster/keyspace/load/load-link.ts';
 import { IS_EMPTY } from '../../../cluster/node/control/decisions/empty-cluster.ts';
 import { IS_DRAINED } from '../../../cluster/node/control/keyspaces/database-swapper.ts';
 import { SURVEY_KEYSPACES } from '../../../cluster/node/control/keyspaces/keyspace-survey.ts';
@@ -172,6 +173,16 @@ const SAMPLES = {
       { node: 'n1', moveBytesPerSecond: 5, spanBytes: { 0: [7] } },
       '{"node":"n1","moveBytesPerSecond":5,"spanBytes":{"0":[7]}}',
     ],
+  ),
+  'load-piece': sample(
+    LOAD_PIECE,
+    [{ parcel: 300, totalBytes: 2, offset: 1, bytes: a }, '64 ac02 00000002 00000001 61'],
+    [true, '01'],
+  ),
+  'load-step': sample(
+    LOAD_STEP,
+    [{ name: 'drop', argument: 7 }, '65 {"name":"drop","argument":7}'],
+    [{ result: [1] }, '{"result":[1]}'],
   ),
   'advise-order': sample(ADVICE_CALLS.order, [[0, keyspace], '34 00 c8'], [null, '']),
   'advise-leader': sample(ADVICE_CALLS.leader, [[0, keyspace], '35 00 c8'], [null, '']),

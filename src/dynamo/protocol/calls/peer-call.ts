@@ -48,6 +48,8 @@ export const CALL_KINDS = {
   'is-alive': 91,
   'report-transfer': 95,
   'survey-disks': 96,
+  'load-piece': 100,
+  'load-step': 101,
   'deliver-messages': 110,
   'confirm-messages': 111,
   'relay-call': 112,

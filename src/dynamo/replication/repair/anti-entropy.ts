@@ -185,7 +185,7 @@ export class AntiEntropy {
     const limit = this.#comparison.handOver.needsMember(member) ? KEYSPACE_CONCURRENCY : 1;
     await fanOut(shared, limit, async (keyspace) => {
       // Slots that this node has gained meanwhile are fetched as tables first.
-      if (!view.isAlive(member) || view.epoch !== epoch) {
+      if (!view.isAlive(member) || view.epoch !== epoch || this.#awaitsLoad(keyspace, member)) {
         isComplete = false;
         return;
       }
@@ -216,6 +216,14 @@ export class AntiEntropy {
     return used.filter(
       (keyspace) => this.#comparison.sharing.with(member, keyspace).slots.size > 0,
     );
+  }
+
+  /** A routine comparison waits for the end of a load; see RunningLoads. */
+  #awaitsLoad(keyspace: Keyspace, member: MemberIndex): boolean {
+    const { rebuild, replica } = this.#context;
+    if (!replica.loads.isHeld(keyspace.number)) return false;
+    const isHandover = this.#comparison.handOver.needsMemberIn(keyspace, member);
+    return !isHandover && !rebuild.needsMemberIn(keyspace, member);
   }
 
   /** Returns the number of slots that differed, or undefined if the comparison was incomplete. */

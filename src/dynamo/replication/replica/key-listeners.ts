@@ -26,6 +26,13 @@ export class KeyListeners {
     return this.#bySlot.size > 0 && this.#bySlot.has(slot);
   }
 
+  /** Notifies the listeners of all keys in a slot. */
+  notifySlot(at: SlotAt): void {
+    for (const [name, listeners] of this.#bySlot.get(at.slot) ?? []) {
+      if (name.startsWith(`${at.keyspace}:`)) for (const listener of listeners) listener();
+    }
+  }
+
   notify(at: SlotAt, key: Buffer): void {
     for (const listener of this.#bySlot.get(at.slot)?.get(nameOf(at, key)) ?? []) listener();
   }

@@ -48,6 +48,7 @@ import { KeyMarks } from './key-marks.ts';
 import { LeaseTable } from './leases/lease-table.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
+import { RunningLoads } from './recovery/running-loads.ts';
 import { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
 import { StaleWrites } from './stale-writes.ts';
@@ -138,6 +139,7 @@ export class Replica {
   readonly hinted: HintedCopies;
   readonly writtenSlots: WrittenSlots;
   readonly observers: CopyObservers;
+  readonly loads: RunningLoads;
   readonly staleWrites = new StaleWrites();
   readonly #engine: Engine;
   readonly #clock: Clock;
@@ -159,6 +161,7 @@ export class Replica {
     this.marks = new KeyMarks(context, this.leases);
     this.expiryMarks = new ExpiryMarks(context);
     this.tentative = new TentativePuts(context, this.leases);
+    this.loads = new RunningLoads(context.clock);
     this.#engine = context.engine;
     this.#clock = context.clock;
     this.#view = context.view;

@@ -150,10 +150,12 @@ export class PurgeMember {
   /**
    * Returns the slots that may join a purge. Corrupt slots are excluded because their digests do
    * not reflect what is readable, and slots that are being rebuilt must finish first. An open
-   * intent would bring a key back if the dead value that ranks after its write were erased.
+   * intent would bring a key back if the dead value that ranks after its write were erased, and so
+   * would a load.
    */
   #available({ keyspace, leader }: OpenPurgeRequest, slots: readonly SlotAt[], nowMs: number) {
     const { engine, rebuild, replica } = this.#context;
+    if (replica.loads.isHeld(keyspace)) return [];
     const undecided = replica.marks.findSlotsOfLateIntents(keyspace);
     const damaged = engine.condition().isDamaged ? engine.damagedSlots(keyspace) : undefined;
     return slots.filter((at) => {

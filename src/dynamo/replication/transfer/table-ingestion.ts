@@ -1,5 +1,5 @@
-// Adds a received table to the local replica, while writes go on. The result is as if each object
-// of the table had been merged into its local copy:
+// Adds a received or loaded table to the local replica, while writes go on. The result is as if
+// each object had been merged into its local copy:
 //
 // - An absent key gets the object. The sender has already merged it with this node's watermark.
 // - A key that this node has keeps its copy, because the table lies below all other data. The
@@ -12,7 +12,13 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { sleep } from '../../../base/host/host.ts';
-import type { Entry, ScanPortion, ScanRange, SlotRange } from '../../../parts/storage/engine.ts';
+import type {
+  Engine,
+  Entry,
+  ScanPortion,
+  ScanRange,
+  SlotRange,
+} from '../../../parts/storage/engine.ts';
 import type { IncomingTable, TransferRange } from '../../../parts/storage/table-transfer.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -42,6 +48,8 @@ export interface VerifiedTable {
   readonly watermarks: readonly SlotWatermark[];
   /** Whether this node still needs the slots. */
   isWanted(): boolean;
+  /** Is called for each object of the table whose key this node has. */
+  onShared?(local: Entry, object: Buffer): void;
 }
 
 /** An object of the table whose key this node has. */
@@ -61,6 +69,21 @@ export function listWatermarks(
     if (watermark.length > 0) listed.push({ slot, watermark });
   }
   return listed;
+}
+
+/** Yields the entries of a range in portions. Of a large value, they may have only the version. */
+export async function* scanRange(
+  engine: Engine,
+  range: TransferRange,
+  changes?: { readonly changedSince: number },
+): AsyncGenerator<readonly Entry[], void> {
+  const limits = { ...SCAN_LIMITS, ...changes };
+  for (let rest: ScanRange | undefined = range; rest !== undefined; ) {
+    const { entries, next }: ScanPortion = await engine.scan(rest, limits);
+    yield entries;
+    const isBeyond = next?.fromSlot === range.toSlot && next.after && range.last;
+    rest = isBeyond && (next.after as Buffer).compare(range.last) >= 0 ? undefined : next;
+  }
 }
 
 export class TableIngestion {
@@ -148,20 +171,19 @@ export class TableIngestion {
   async #pass(onPortion: (shared: SharedKey[]) => Promise<void>): Promise<number> {
     const { engine } = this.#context;
     const { range } = this.#received;
-    const limits = { ...SCAN_LIMITS, changedSince: this.#seenUpTo };
+    const changedSince = this.#seenUpTo;
     this.#seenUpTo = engine.lastSequence();
     let seen = 0;
-    for (let rest: ScanRange | undefined = range; rest !== undefined; ) {
-      const { entries, next }: ScanPortion = await engine.scan(rest, limits);
+    for await (const entries of scanRange(engine, range, { changedSince })) {
       const shared: SharedKey[] = [];
       for (const local of entries) {
         const object = await this.#leaveOut(local);
-        if (object !== undefined) shared.push({ local, object });
+        if (object === undefined) continue;
+        shared.push({ local, object });
+        this.#received.onShared?.(local, object);
       }
       await onPortion(shared);
       seen += entries.length;
-      const isBeyond = next?.fromSlot === range.toSlot && next.after && range.last;
-      rest = isBeyond && (next.after as Buffer).compare(range.last) >= 0 ? undefined : next;
     }
     return seen;
   }
@@ -231,6 +253,7 @@ export class TableIngestion {
       liveIndex.forget(at);
       if (dyingCount > 0) expiring.ended.noteUnindexed(at, deadFromMs);
       replica.observers.noteUnknownKeys(at, (marks & PAGE_MARK) !== 0);
+      replica.observers.listeners.notifySlot(at);
     }
     if (contents.slots.some(({ dyingCount }) => dyingCount > 0)) expiring.recount(keyspace);
   }

@@ -4,10 +4,12 @@
 import { ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
+import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import {
+  type Chunk,
   encodeCursor,
   TOKEN_COUNT,
   writeChunk,
@@ -15,14 +17,19 @@ import {
 import type { Copy, Load } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { ANCHOR } from '../../../dynamo/protocol/page-keys.ts';
 import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
-import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
+import {
+  type CollectionId,
+  decodeEnvelope,
+  encodeEnvelope,
+  NO_PAGES,
+} from '../../../parts/datatypes/envelope.ts';
 import { decodeAnchor, encodeAnchor, idOf } from '../pages/anchor.ts';
 import type { Freeze } from '../pages/freezes.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';
 import { ChunkWalk } from './chunk-walk.ts';
 
 /** Time for which a leader waits for the next chunk of a backup or restore. */
-const PATIENCE_MS = 120_000;
+export const PATIENCE_MS = 120_000;
 /** A finished freeze lasts this long, because its batch may run again. */
 const LINGER_MS = 3_000;
 
@@ -73,10 +80,10 @@ function addFrozenPages({ pages }: BatchKeys, freeze: Freeze, walk: ChunkWalk): 
  */
 export function loadChunk(keys: BatchKeys, slot: Slot, task: Load): boolean {
   const { chunk, time } = task;
-  const { isFirst, isLast, key, pages, token, value } = chunk;
+  const { isFirst, isLast, key, pages, value } = chunk;
   const keyspace = keys.writeSet.keyspace.number;
   if (!mayLoadOver(keys.objectOf(slot, key), task, keys.writeSet)) return false;
-  const id = isFirst && pages.length === 0 ? NO_PAGES : ((token + time) % TOKEN_COUNT) + 1;
+  const id = isFirst && pages.length === 0 ? NO_PAGES : idOfLoadedChunk(chunk, time);
   if (id !== NO_PAGES) {
     const anchor = keys.pages.read({ slot, id, page: ANCHOR });
     if (anchor === undefined && !isFirst) throw interrupted();
@@ -92,6 +99,11 @@ export function loadChunk(keys: BatchKeys, slot: Slot, task: Load): boolean {
   const change = { kind: 'put', value: bytes, expiresAt, isCollection } as const;
   keys.write(slot, { keyspace, key, change }, 'command');
   return true;
+}
+
+/** Returns the id of a collection's pages in the restore or load that began at `time`. */
+export function idOfLoadedChunk({ token }: Chunk, time: HybridTime): CollectionId {
+  return ((token + time) % TOKEN_COUNT) + 1;
 }
 
 /** Whether a restore may replace the present object of a key. */

@@ -42,6 +42,12 @@ export function sweep(
     else keys.replicate(slot, key);
     keys.pages.write({ slot, id, page: ANCHOR }, undefined);
   }
+  // A loaded page has no position, so it would stay as a sibling of a write that has not read it.
+  if (keys.writeSet.keyspace.conflictRule !== 'latest') {
+    const addresses = pages.map((page) => ({ slot, id, page }));
+    for (const at of addresses) keys.pages.prefetch(at);
+    for (const at of addresses) keys.pages.read(at);
+  }
   for (const page of pages) keys.pages.write({ slot, id, page }, undefined);
   return 'freed';
 }

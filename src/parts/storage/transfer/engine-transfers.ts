@@ -166,7 +166,7 @@ export class EngineTransfers implements TableTransfers {
   }
 
   receive(range: TransferRange): IncomingTable {
-    const { cache, host, space, tables, writeNothing } = this.#dependencies;
+    const { cache, host, largeValueBytes, space, tables, writeNothing } = this.#dependencies;
     this.#checkUsable(range);
     const bytesMax = this.#tableBytesMax;
     if (bytesMax > space.compactionBytesMax) throw diskFull();
@@ -176,7 +176,8 @@ export class EngineTransfers implements TableTransfers {
     const install = (table: TableFile, installation: Installation) => {
       return this.#install(reception, table, installation);
     };
-    const table = this.#keep(new ReceivedTable({ cache, host, tables, install }, order));
+    const dependencies = { cache, host, tables, largeValueBytes, install };
+    const table = this.#keep(new ReceivedTable(dependencies, order));
     this.#receptions.add(reception);
     table.discarded.then(() => this.#receptions.delete(reception));
     return table;

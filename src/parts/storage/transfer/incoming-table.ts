@@ -6,7 +6,7 @@ import type { Disk, DiskFile } from '../../../base/host/host.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
 import type { EngineKey } from '../engine-key.ts';
 import { appendInSteps } from '../files/whole-file.ts';
-import { type JobHost, type PacedJob, startPacedJob } from '../paced-job.ts';
+import { type JobHost, type PacedJob, type PacedJobRequest, startPacedJob } from '../paced-job.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { hashOfTableKey } from '../sstable/filter.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
@@ -21,7 +21,7 @@ import type {
 } from '../table-transfer.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import { boundsOfTransfer } from './range-size.ts';
-import { LargeValueReader, nameOfFile, type ReceiveJob } from './transfer-job.ts';
+import { type BuildJob, LargeValueReader, nameOfFile, type ReceiveJob } from './transfer-job.ts';
 
 /** `uncertain`: the engine was closed while a manifest on the disk may have listed the table. */
 export type InstallOutcome = 'installed' | 'declined' | 'uncertain';
@@ -30,6 +30,7 @@ export interface IncomingDependencies {
   readonly host: { readonly disk: Disk } & JobHost;
   readonly tables: TableStore;
   readonly cache: BlockCache;
+  readonly largeValueBytes: number;
   /** Rejects only if no manifest lists the table. */
   readonly install: (table: TableFile, installation: Installation) => Promise<InstallOutcome>;
 }
@@ -67,17 +68,29 @@ export class ReceivedTable implements IncomingTable {
   }
 
   verify(range: TransferRange, rules: unknown): Promise<unknown> {
-    const { cache, host } = this.#dependencies;
+    const { host } = this.#dependencies;
     return this.#run(async () => {
       for (const file of this.#appended.values()) await file.sync();
       await host.disk.syncDirectory();
       const order: ReceiveJob = { ...this.order, bounds: boundsOfTransfer(range), rules };
-      this.#job = startPacedJob(host, { name: 'receive', kind: 'transfer', order });
-      if (this.#isDiscarded) this.#job.cancel();
-      const result = await this.#job.done;
-      this.#table = await openTable(host.disk, this.order.number, cache);
-      return result;
+      return await this.#openAfter({ name: 'receive', kind: 'transfer', order });
     });
+  }
+
+  build(expectedEntries: number, rules: unknown): Promise<unknown> {
+    const { largeValueBytes } = this.#dependencies;
+    const order: BuildJob = { ...this.order, expectedEntries, largeValueBytes, rules };
+    return this.#run(() => this.#openAfter({ name: 'build', kind: 'backup', order }));
+  }
+
+  /** Runs a job, and opens the table if the job has a result. */
+  async #openAfter(request: PacedJobRequest): Promise<unknown> {
+    const { cache, host } = this.#dependencies;
+    this.#job = startPacedJob(host, request);
+    if (this.#isDiscarded) this.#job.cancel();
+    const result = await this.#job.done;
+    if (result !== undefined) this.#table = await openTable(host.disk, this.order.number, cache);
+    return result;
   }
 
   get(at: EngineKey): Promise<Buffer | undefined> {
@@ -118,7 +131,8 @@ export class ReceivedTable implements IncomingTable {
   async #close(): Promise<void> {
     const files = [...this.#appended.values(), this.#largeValues, this.#table];
     await Promise.allSettled(files.map((file) => file?.close()));
-    if (this.#keepsFiles || this.#appended.size === 0) return;
+    const hasFiles = this.#appended.size > 0 || this.#job !== undefined;
+    if (this.#keepsFiles || !hasFiles) return;
     await this.#dependencies.tables.removeUnfinished(this.order.number, this.order.number + 2);
   }
 }

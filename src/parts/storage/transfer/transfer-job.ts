@@ -1,6 +1,7 @@
 // The two background jobs of a transfer. "send" merges a range of the sender's tables into one
 // table for the receiver, and copies its large values into a value file of its own. "receive" reads
-// both files back on the receiver, which verifies every checksum.
+// both files back on the receiver, which verifies every checksum. A load has the job "build"
+// instead of both, which writes the files on the receiver itself.
 //
 // The checksums depend on the number of a file (files/piece.ts). So the sender writes the numbers
 // of the receiver into files that have numbers of its own in their names. It never syncs them, and
@@ -35,18 +36,21 @@ import { openValueFile, type ValueFile, valuesName } from '../values/value-file.
 import { decodePointer, prefixOfValue, toPointerEntry } from '../values/value-pointer.ts';
 import { ValueWriter } from '../values/value-writer.ts';
 
-export interface SendJob extends TableOrder {
+export interface BuildJob extends TableOrder {
+  readonly expectedEntries: number;
+  readonly largeValueBytes: number;
+  /** Plain data for the module that runs the job. */
+  readonly rules: unknown;
+}
+
+export interface SendJob extends BuildJob {
   readonly inputs: readonly TableInfo[];
   readonly bounds: KeyBounds;
   readonly drops: readonly Drop[];
   /** The number in the name of the table on the sender. Its value file has the next number. */
   readonly ownNumber: number;
-  readonly expectedEntries: number;
-  readonly largeValueBytes: number;
   /** Values that have expired by this time are stripped. */
   readonly horizonMs: number;
-  /** Plain data for the module that runs the job. */
-  readonly rules: unknown;
 }
 
 export interface SendResult extends Readonly<Record<TransferFile, number>> {
@@ -65,6 +69,12 @@ export type ValueSelector = (key: TableKey, value: Buffer) => Buffer | undefined
 
 /** `isPrefix` says that `value` is only the prefix of a large value (expiry-filter.ts). */
 export type ValueVisitor = (key: TableKey, value: Buffer, isPrefix: boolean) => void;
+
+export interface EntrySource {
+  readonly filter: ExpiryFilter;
+  /** In ascending order of the keys. */
+  readonly entries: Iterable<readonly [TableKey, Buffer]>;
+}
 
 export function nameOfFile(file: TransferFile, tableNumber: number): string {
   return file === 'table' ? tableName(tableNumber) : valuesName(tableNumber + 1);
@@ -148,6 +158,36 @@ export async function verifyIncomingTable(
   }
 }
 
+/**
+ * Runs the job "build", and resolves when the files are durable, or with false if there are no
+ * entries. Rejects like writeOutgoingTable().
+ */
+export async function buildIncomingTable(
+  disk: Disk,
+  job: BuildJob,
+  pace: JobPace,
+  { entries, filter }: EntrySource,
+): Promise<boolean> {
+  const stripper = new ExpiryStripper(filter, 0);
+  const output = new OutgoingFiles(disk, { ...job, ownNumber: job.number }, stripper);
+  try {
+    let unpaced = 0;
+    for (const [key, value] of entries) {
+      const writing = output.add(key, value);
+      if (writing !== undefined) await writing;
+      unpaced += key.length + value.length;
+      if (unpaced < BYTES_PER_PACE_CHECK) continue;
+      await spend(pace, unpaced);
+      unpaced = 0;
+    }
+    const { table } = await output.finish();
+    await output.sync();
+    return table > 0;
+  } finally {
+    await output.close();
+  }
+}
+
 /** Throws CORRUPTION unless the table is the one that the receiver has ordered. */
 function checkOrder(info: TableFile, { bounds, number, sequence }: ReceiveJob): void {
   const isOrdered =
@@ -189,16 +229,18 @@ export class LargeValueReader {
   }
 }
 
+type OutputOrder = BuildJob & Pick<SendJob, 'ownNumber'>;
+
 /** The table and the value file for the receiver. Each is created for its first entry. */
 class OutgoingFiles {
   readonly #disk: Disk;
-  readonly #job: SendJob;
+  readonly #job: OutputOrder;
   readonly #stripper: ExpiryStripper;
   readonly #files: DiskFile[] = [];
   #table: TableWriter | undefined;
   #values: ValueWriter | undefined;
 
-  constructor(disk: Disk, job: SendJob, stripper: ExpiryStripper) {
+  constructor(disk: Disk, job: OutputOrder, stripper: ExpiryStripper) {
     this.#disk = disk;
     this.#job = job;
     this.#stripper = stripper;
@@ -238,6 +280,11 @@ class OutgoingFiles {
   async finish(): Promise<Record<TransferFile, number>> {
     const values = (await this.#values?.finish()) ?? 0;
     return { table: (await this.#table?.finish())?.bytes ?? 0, values };
+  }
+
+  async sync(): Promise<void> {
+    for (const file of this.#files) await file.sync();
+    await this.#disk.syncDirectory();
   }
 
   async close(): Promise<void> {

@@ -5,6 +5,7 @@
 // pause the migration before it takes the reserve.
 
 import type { Clock } from '../../../../base/host/host.ts';
+import { type KeyspaceNumber, SLOT_COUNT } from '../../../../base/ids.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { forecastRoom, type NodeDisk, type RoomForecast } from '../../../topology/disk-room.ts';
 import { sumOf } from '../../../topology/load-trend.ts';
@@ -79,6 +80,19 @@ export class RoomGuard {
     });
     if (forecastRoom(worst).shortages.length === 0) return [];
     return (await this.forecast(next, newcomer)).shortages;
+  }
+
+  /** Resolves with the shortages that a load would cause, if its keys are spread evenly. */
+  async findShortagesOfLoad(keyspace: KeyspaceNumber, bytes: number): Promise<readonly string[]> {
+    const { map, survey } = this.#dependencies;
+    const reports = await survey.run();
+    const changes = map.present.map((member) => {
+      const node = map.nameOf(member);
+      const gainedBytes = (bytes * map.heldBy(map.keyspace(keyspace), member).size) / SLOT_COUNT;
+      const disk = findDisk(node, reports);
+      return { node, disk, gainedBytes, releasedBytes: 0, pendingBytes: 0 };
+    });
+    return forecastRoom(changes, 'load').shortages;
   }
 
   /**

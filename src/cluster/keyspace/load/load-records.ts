@@ -1,0 +1,128 @@
+// The form in which a coordinator sends a batch to the replicas: validated keys or pages with the
+// values that they will have, in the order of a table, but without dots and times.
+//
+//   record   u16 slot │ bytes key │ varint index in the batch │ u32 length │ value*, newest first
+//   value    u8 1 for a collection, else 0 │ varint expiry │ bytes value
+
+import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import type { TransferRange } from '../../../parts/storage/table-transfer.ts';
+
+export interface LoadRecord {
+  readonly key: Buffer;
+  readonly index: number;
+  readonly values: readonly ChunkValue[];
+}
+
+/** A key as plain data. It has one character for each byte. */
+type KeyPosition = readonly [slot: Slot, key: string];
+
+export interface RecordsOutline {
+  readonly count: number;
+  readonly first: KeyPosition;
+  readonly last: KeyPosition;
+}
+
+/** The records of one table. */
+export interface Records {
+  readonly outline: RecordsOutline;
+  readonly bytes: Uint8Array;
+}
+
+export class RecordsWriter {
+  readonly #writer = new ByteWriter();
+  #count = 0;
+  #first: KeyPosition | undefined;
+  #last: KeyPosition | undefined;
+
+  /** Sorts and adds all records of a slot. Throws BAD_BYTES if a key is repeated. */
+  addSlot(slot: Slot, records: LoadRecord[]): void {
+    const w = this.#writer;
+    let before: Buffer | undefined;
+    for (const { index, key, values } of records.sort((a, b) => a.key.compare(b.key))) {
+      if (before?.equals(key)) throw badBytes(`a batch has a key or page of slot ${slot} twice`);
+      before = key;
+      this.#first ??= [slot, key.toString('latin1')];
+      w.u16(slot);
+      w.bytes(key);
+      w.varint(index);
+      w.u32(0);
+      const valuesAt = w.length;
+      for (const { expiresAt, isCollection, value } of values) {
+        w.u8(isCollection ? 1 : 0);
+        w.varint(expiresAt);
+        w.bytes(value);
+      }
+      w.patchU32(valuesAt - 4, w.length - valuesAt);
+    }
+    this.#count += records.length;
+    if (before !== undefined) this.#last = [slot, before.toString('latin1')];
+  }
+
+  /** Returns undefined if there are no records. */
+  finish(): Records | undefined {
+    if (this.#first === undefined || this.#last === undefined) return undefined;
+    const outline = { count: this.#count, first: this.#first, last: this.#last };
+    return { outline, bytes: this.#writer.copy() };
+  }
+}
+
+/** Reads one record after the other. Its methods throw BAD_BYTES. */
+export class RecordsReader {
+  slot = -1 as Slot;
+  index = 0;
+  readonly #bytes: Buffer;
+  readonly #reader: ByteReader;
+  #keyAt = 0;
+  #keyEnd = 0;
+  #valuesAt = 0;
+
+  constructor(bytes: Buffer) {
+    this.#bytes = bytes;
+    this.#reader = new ByteReader(bytes);
+  }
+
+  get key(): Buffer {
+    return this.#bytes.subarray(this.#keyAt, this.#keyEnd);
+  }
+
+  /** Advances to the next record. Returns false after the last record. */
+  next(): boolean {
+    const r = this.#reader;
+    if (r.left === 0) return false;
+    this.slot = r.u16() as Slot;
+    this.#keyAt = r.skip(r.varint());
+    this.#keyEnd = r.at;
+    this.index = r.varint();
+    this.#valuesAt = r.skip(r.u32());
+    return true;
+  }
+
+  /** Advances to the key, and returns whether it has a record. The keys must ascend. */
+  seek({ key, slot }: { readonly slot: Slot; readonly key: Buffer }): boolean {
+    for (;;) {
+      const order = this.slot - slot || -key.compare(this.#bytes, this.#keyAt, this.#keyEnd);
+      if (order >= 0) return order === 0;
+      if (!this.next()) return false;
+    }
+  }
+
+  readValues(): ChunkValue[] {
+    const values: ChunkValue[] = [];
+    for (const r = new ByteReader(this.#bytes, this.#valuesAt); r.at < this.#reader.at; ) {
+      const isCollection = r.u8() === 1 || undefined;
+      values.push({ isCollection, expiresAt: r.varint(), value: r.bytes() });
+    }
+    return values;
+  }
+}
+
+/** Returns a range that begins shortly before the first record, and ends with the last record. */
+export function rangeOfRecords(keyspace: KeyspaceNumber, outline: RecordsOutline): TransferRange {
+  const [fromSlot, firstKey] = outline.first;
+  const [toSlot, lastKey] = outline.last;
+  const range = { keyspace, fromSlot, toSlot, last: Buffer.from(lastKey, 'latin1') };
+  if (firstKey === '') return range;
+  return { ...range, after: Buffer.from(firstKey.slice(0, -1), 'latin1') };
+}

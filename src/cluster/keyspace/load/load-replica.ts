@@ -1,0 +1,187 @@
+// A replica's part in loading a batch. It reports which of the keys it has, and then writes the
+// records into a table of its own, which it adds like a table of a transfer.
+
+import { ByteReader } from '../../../base/bytes.ts';
+import { KvorumError } from '../../../base/errors.ts';
+import { sleep } from '../../../base/host/host.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
+import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
+import { readContext, readVersion } from '../../../dynamo/causality/object-format.ts';
+import { descends } from '../../../dynamo/causality/version-vector.ts';
+import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
+import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import type {
+  ReceiveRules,
+  SendRules,
+  TableContents,
+} from '../../../dynamo/replication/transfer/table-contents.ts';
+import {
+  listWatermarks,
+  scanRange,
+  TableIngestion,
+} from '../../../dynamo/replication/transfer/table-ingestion.ts';
+import type { TransferRange } from '../../../parts/storage/table-transfer.ts';
+import type { LoadLink, RemoteStep } from './load-link.ts';
+import { type RecordsOutline, RecordsReader, rangeOfRecords } from './load-records.ts';
+import {
+  type PresentKeys,
+  PresentKeysCollector,
+  type Stamp,
+  type StampedRecords,
+} from './load-stamp.ts';
+
+/** The pause before a table is written again, after the engine could not take it yet. */
+const RETRY_MS = { first: 100, last: 2_000 };
+
+export interface ParcelOfRecords {
+  readonly keyspace: KeyspaceNumber;
+  readonly parcel: number;
+  readonly outline: RecordsOutline;
+}
+
+interface FindRequest extends ParcelOfRecords {
+  /** The time at which the load began. */
+  readonly time: HybridTime;
+}
+
+export interface StoreRequest extends ParcelOfRecords {
+  readonly stamp: Stamp;
+  readonly arePages: boolean;
+  /** The cluster time after which the table must not be added. */
+  readonly deadlineMs: number;
+}
+
+/** What the job that writes a table gets. */
+export interface LoadRules extends StampedRecords, SendRules, ReceiveRules {
+  readonly records: Uint8Array;
+}
+
+export class LoadReplica {
+  readonly find: RemoteStep<FindRequest, PresentKeys>;
+  /** Resolves with the indexes of the keys that clients have written since find(). */
+  readonly store: RemoteStep<StoreRequest, readonly number[]>;
+  readonly #context: ReplicationContext;
+  readonly #link: LoadLink;
+  #isClosed = false;
+
+  constructor(context: ReplicationContext, link: LoadLink) {
+    this.#context = context;
+    this.#link = link;
+    this.find = link.defineStep('find', (request: FindRequest) => this.#find(request));
+    this.store = link.defineStep('store', (request: StoreRequest) => this.#store(request));
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  async #find({ keyspace, outline, parcel, time }: FindRequest): Promise<PresentKeys> {
+    const { budget, engine, view } = this.#context;
+    const records = new RecordsReader(this.#link.openParcel(parcel));
+    const present = new PresentKeysCollector(view.keyspace(keyspace), {
+      time,
+      nowMs: view.wallMs(),
+    });
+    for await (const entries of scanRange(engine, rangeOfRecords(keyspace, outline))) {
+      for (const entry of entries) {
+        if (!records.seek(entry)) continue;
+        present.add(records.index, readVersion(new ByteReader(entry.value)));
+      }
+      await budget.turn('backup');
+    }
+    return present.keys;
+  }
+
+  async #store(request: StoreRequest): Promise<number[]> {
+    const { clock, engine, transferRoom, view } = this.#context;
+    const records = this.#link.openParcel(request.parcel);
+    const range = rangeOfRecords(request.keyspace, request.outline);
+    if (!transferRoom.claim({ keyspace: range.keyspace, slot: range.fromSlot }, records.length)) {
+      const why = `${view.nameOf(view.self)} needs its remaining disk space for clients`;
+      throw new KvorumError('DISK_FULL', why, 'Add space or nodes, and run the command again.');
+    }
+    try {
+      const overtaken: KeyAt[] = [];
+      for (let pauseMs = RETRY_MS.first; this.#isWanted(request, range); pauseMs *= 2) {
+        if (await this.#addTable(request, { records, range, overtaken })) {
+          // The keys that this node had are merged by ordinary writes.
+          await engine.whenDurable(engine.lastSequence());
+          return findIndexes(records, overtaken);
+        }
+        await sleep(clock, Math.min(pauseMs, RETRY_MS.last));
+      }
+    } finally {
+      transferRoom.release(records.length);
+    }
+    const why = `${view.nameOf(view.self)} could not add a table in time, or has lost its slots`;
+    throw new KvorumError('OVERLOADED', why, 'Run the command again.');
+  }
+
+  /** Resolves with false if the engine has declined the table. */
+  async #addTable(
+    request: StoreRequest,
+    { overtaken, range, records }: { records: Buffer; range: TransferRange; overtaken: KeyAt[] },
+  ): Promise<boolean> {
+    const { digestSeed, engine, log, replica, view } = this.#context;
+    const { arePages, outline, stamp } = request;
+    const keyspace = view.keyspace(range.keyspace);
+    const watermarks = listWatermarks(this.#context, range);
+    const rules: LoadRules = {
+      records,
+      keyspace,
+      stamp,
+      arePages,
+      watermarks,
+      isLinearizable: keyspace.isLinearizable,
+      digestSeed,
+      nodeNumber: view.nodeNumber(view.self),
+    };
+    const table = engine.transfers.receive(range);
+    try {
+      const contents = (await table.build(outline.count, rules)) as TableContents | undefined;
+      if (contents === undefined) return true;
+      const ingestion = new TableIngestion(this.#context, {
+        table,
+        range,
+        contents,
+        watermarks,
+        isWanted: () => this.#isWanted(request, range),
+        onShared(local, object) {
+          if (!arePages && areConcurrent(local.value, object)) overtaken.push(local);
+        },
+      });
+      if (!(await ingestion.run())) return false;
+      // The transfer of a slot changes no key, but a load does, and it cannot name them all.
+      if (!arePages) replica.observers.onChange?.(undefined);
+      const { fromSlot, toSlot } = range;
+      log.info('table loaded', { fromSlot, toSlot, [arePages ? 'pages' : 'keys']: outline.count });
+      return true;
+    } finally {
+      await table.discard();
+    }
+  }
+
+  /** A slot that this node gives up is dropped, and must stay empty afterwards. */
+  #isWanted({ deadlineMs, stamp }: StoreRequest, range: TransferRange): boolean {
+    const { replica, view } = this.#context;
+    if (replica.loads.hasEnded(range.keyspace, stamp.time)) return false;
+    const held = view.heldBy(view.keyspace(range.keyspace), view.self);
+    const isHolder = SlotSet.ofSpans([range]).without(held).size === 0;
+    return !this.#isClosed && isHolder && view.wallMs() < deadlineMs;
+  }
+}
+
+/** `local` is empty if the key has been erased. */
+function areConcurrent(local: Buffer, loaded: Buffer): boolean {
+  if (local.length === 0) return false;
+  const localContext = readContext(new ByteReader(local));
+  const loadedContext = readContext(new ByteReader(loaded));
+  return !descends(localContext, loadedContext) && !descends(loadedContext, localContext);
+}
+
+function findIndexes(records: Buffer, keys: KeyAt[]): number[] {
+  const reader = new RecordsReader(records);
+  keys.sort((a, b) => a.slot - b.slot || a.key.compare(b.key));
+  return keys.flatMap((at) => (reader.seek(at) ? [reader.index] : []));
+}
