@@ -6,6 +6,7 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { FastPathValue, type PreparedReplies } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
+import { LeaseTable } from '../replica/leases/lease-table.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { FastPath } from './fast-path.ts';
@@ -18,7 +19,8 @@ test('a request that no batch accepts is counted only by the coordinator', () =>
     keyspace: () => DEFAULT_KEYSPACE,
     isOverruled: () => true,
   };
-  const context = { ...testContext({ view }), replica: { tentative: {} } as Replica };
+  const base = testContext({ view });
+  const context = { ...base, replica: { tentative: {}, leases: new LeaseTable(base) } as Replica };
   const batches = new FastPath(context, { forwarder: {} } as Coordinator, {} as Meters);
   const key = new ByteSpan();
   key.pointAt(Buffer.from('k'));

@@ -8,6 +8,7 @@ import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { BatchItems } from '../../../protocol/messages/batch-items.ts';
 import { addReadItem, EntryReader } from '../../../protocol/messages/read-items.ts';
 import type { KeyMarks } from '../../replica/key-marks.ts';
+import { LeaseTable } from '../../replica/leases/lease-table.ts';
 import { handleRemoteReads } from './read-responder.ts';
 
 const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];
@@ -23,7 +24,11 @@ test('only a primary with a complete slot reports that a key is absent', async (
     engine: { peekPrefix: () => 'absent' },
     rebuild: { isRebuilding: ({ slot }) => slot === REBUILDING },
     watermarks: { objectAt: () => EMPTY_OBJECT },
-    replica: { whenKept: () => undefined, marks: { isMarked: () => false } as unknown as KeyMarks },
+    replica: {
+      whenKept: () => undefined,
+      marks: { isMarked: () => false } as unknown as KeyMarks,
+      leases: new LeaseTable(testContext({})),
+    },
   });
   const [items, key] = [new BatchItems(), new KeySpan()];
   for (const slot of [REBUILDING, HELD, GIVEN_UP]) {
