@@ -23,6 +23,15 @@ for (const name of SHAPE_NAMES) {
   });
 }
 
+test('cancellations go on without a member that is down, unless its quorums need it', () => {
+  const countRuns = (name: ShapeName) => {
+    return seedsFrom(1, 50).filter((seed) => runSchedule(seed, SHAPES[name]).hasSparedMember)
+      .length;
+  };
+  ok(countRuns('one down') > 3);
+  equal(countRuns('one down, W=1, R=N'), 0);
+});
+
 /**
  * Maps each rule to a shape and seed that fail without it. If schedule generation changes, search
  * for new seeds starting at 1.
@@ -36,6 +45,7 @@ const FOUND_BY: Partial<Record<Rule, readonly [ShapeName, number]>> = {
   'owners too': ['W=1, R=N', 718],
   watermark: ['W=N, R=1', 64],
   'lost unheard': ['one lost', 1],
+  'away outvoted': ['one down, W=1, R=N', 211],
   'copies refused': ['all replaced', 19],
 };
 
@@ -80,6 +90,21 @@ const SCHEDULES: Partial<Record<Rule, (play: ScheduleDriver) => void>> = {
     play.model.read(3);
     play.deliver(({ from, to }) => from === 3 && to === B);
     play.deliver(({ from, to }) => from === B && to === 3);
+  },
+  // A member learns of its mark, misses the cancellation, and reads from its former replicas.
+  'mark renewed': (play) => {
+    const others = [A, B, C, 4, 5];
+    play.move(ONE_NEW);
+    play.propose({ kind: 'mark', away: 1 << 3 }, ALL);
+    play.propose({ kind: 'cancel' }, others);
+    play.propose({ kind: 'advance' }, others);
+    play.handOver(ONE_NEW, FIRST);
+    play.propose({ kind: 'advance' }, others);
+    play.propose({ kind: 'advance' }, others);
+    play.write(A, [B]);
+    play.model.read(3);
+    play.deliver(({ from, to }) => from === 3 && to === C);
+    play.deliver(({ from }) => from === C);
   },
   // A tombstone is erased after its watermark was read, and before the comparison.
   'purge at rest': (play) => {

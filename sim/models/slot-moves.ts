@@ -12,6 +12,8 @@
 // write, unless that write was itself replaced.
 
 import { assert } from '../../src/base/assert.ts';
+import { canMigrateWithout } from '../../src/cluster/topology/missing-replicas.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import {
   type Copy,
   EMPTY_COPY,
@@ -34,6 +36,7 @@ import {
   cancelled,
   changed,
   FILLING,
+  markedAway,
   type NodeSet,
   planned,
   RESTING,
@@ -52,6 +55,7 @@ export interface Quorums {
 export type Change =
   | { readonly kind: 'plan'; readonly next: NodeSet }
   | { readonly kind: 'lose'; readonly lost: NodeSet }
+  | { readonly kind: 'mark'; readonly away: NodeSet }
   | { readonly kind: 'advance' | 'cancel' | 'other slot' };
 
 export type Violation = 'stale' | 'came back' | 'vanished' | 'shown and gone' | 'left behind';
@@ -68,6 +72,8 @@ interface Message {
 export class SlotMoves {
   /** A full owner that keeps the slot takes nothing over, unless the list shrinks. */
   areOwnersFull = false;
+  /** Whether a filling slot was allowed to advance without a member that is marked as down. */
+  hasSparedMember = false;
   readonly nodes: readonly ModelNode[];
   readonly messages: Message[] = [];
   /** All decided topologies, in epoch order. */
@@ -123,7 +129,7 @@ export class SlotMoves {
   heartbeat(from: number, to: NodeSet): void {
     const sender = this.#node(from);
     const { topology, handedOverBy } = sender;
-    const needed = topology.owners & ~topology.lost & ~sender.bit;
+    const needed = topology.owners & ~absentIn(topology) & ~sender.bit;
     const isFilled = topology.stage === FILLING && isWithin(needed, handedOverBy);
     const heartbeat = {
       taken: this.#adoptedEpochOf(sender),
@@ -157,10 +163,11 @@ export class SlotMoves {
     const { latest } = this;
     if (node.topology !== latest) return;
     const next = this.#changed(latest, change);
-    // A node that the new topology declares lost will never adopt the previous topology, so do not
-    // wait for it.
-    const awaited = latest.awaited & ~next.lost;
+    // A node that the new topology declares lost or down may never adopt the previous topology. A
+    // node whose mark is removed must have adopted it.
+    const awaited = (latest.awaited | (latest.away ?? 0)) & ~absentIn(next);
     if (this.#isRuleEnabled('taken') && !this.#knowsAdopted(node, latest.epoch, awaited)) return;
+    if (change.kind === 'advance' && this.#isHeldUp(latest)) return;
     const isFilled = latest.stage === FILLING && change.kind === 'advance';
     if (isFilled && !this.#isHandedOver(node)) return;
     this.topologies.push(next);
@@ -174,23 +181,44 @@ export class SlotMoves {
         const next = changed(latest, { lost: change.lost });
         return this.#isRuleEnabled('anew without lost') ? next : { ...next, since: latest.since };
       }
+      case 'mark':
+        return markedAway(latest, change.away);
       case 'other slot':
         return unchanged(latest);
       case 'cancel':
         if (this.#isRuleEnabled('cancel in steps')) return cancelled(latest);
         return changed(latest, { next: latest.owners, stage: RESTING });
-      case 'advance':
-        if (latest.stage !== FILLING || this.#isRuleEnabled('switching')) return advanced(latest);
-        return changed(latest, { stage: ARRIVED });
+      case 'advance': {
+        const skips = latest.stage === FILLING && !this.#isRuleEnabled('switching');
+        const next = skips ? changed(latest, { stage: ARRIVED }) : advanced(latest);
+        return this.#isRuleEnabled('mark renewed') ? { ...next, awayIn: next.epoch } : next;
+      }
     }
+  }
+
+  /** Whether the slot must wait for a member that is marked as down. */
+  #isHeldUp(topology: SlotTopology): boolean {
+    const { away = 0, isOriginal, next, owners, stage } = topology;
+    if (((owners | next) & away) === 0 || stage === ARRIVED) return false;
+    if (isOriginal) return true;
+    const sides = [owners, next].map((list) => {
+      const r = sizeOfQuorum(this.#quorums.read, list);
+      const w = sizeOfQuorum(this.#quorums.write, list);
+      const primaries = this.nodes.flatMap(({ bit, index }) => ((list & bit) === 0 ? [] : index));
+      return { keyspace: { ...DEFAULT_KEYSPACE, n: primaries.length, r, w }, primaries };
+    });
+    const isMissing = (index: number) => (absentIn(topology) & (1 << index)) !== 0;
+    const isOutvoted = canMigrateWithout(isMissing, sides, { dataCenterOf: () => '' });
+    if (isOutvoted && stage === FILLING) this.hasSparedMember = true;
+    return !isOutvoted && this.#isRuleEnabled('away outvoted');
   }
 
   #isHandedOver(controller: ModelNode): boolean {
     if (!this.#isRuleEnabled('handed over')) return true;
-    const { owners, next, lost, since } = controller.topology;
-    const isExcused = this.areOwnersFull && sizeOf(next) >= sizeOf(owners);
-    const needed =
-      next & ~lost & (this.#isRuleEnabled('owners too') && !isExcused ? next : ~owners);
+    const { away = 0, owners, next, since } = controller.topology;
+    const isExcused = this.areOwnersFull && sizeOf(next & (owners | ~away)) >= sizeOf(owners);
+    const receivers = next & ~absentIn(controller.topology);
+    const needed = receivers & (this.#isRuleEnabled('owners too') && !isExcused ? next : ~owners);
     return this.nodes.every(({ index, bit }) => {
       return (needed & bit) === 0 || (controller.heard[index] as Heartbeat).filledSince === since;
     });
@@ -204,7 +232,8 @@ export class SlotMoves {
     const [source, receiver] = [this.#node(from), this.#node(to)];
     const { topology } = receiver;
     const isMeant = topology.stage === FILLING && (topology.next & receiver.bit) !== 0;
-    if (!isMeant || (topology.owners & ~topology.lost & source.bit) === 0 || from === to) return;
+    if (!isMeant || (topology.owners & ~absentIn(topology) & source.bit) === 0 || from === to)
+      return;
     const begun = receiver.handOvers[from];
     if (begun === undefined) {
       const isLate = this.#knowsAdopted(receiver, topology.since, topology.awaited);
@@ -312,6 +341,9 @@ export class SlotMoves {
     const node = this.#node(to);
     const { topology } = node;
     if ((topology.lost & (1 << from)) !== 0 && this.#isRuleEnabled('lost unheard')) return;
+    const isRequest = kind === 'store' || kind === 'read';
+    const isAway = ((topology.away ?? 0) & (1 << from)) !== 0;
+    if (isRequest && isAway && epoch < (topology.awayIn ?? 0)) return;
     if (kind === 'store') {
       const isHolder = (topology.writers & node.bit) !== 0 || epoch > topology.epoch;
       if (!isHolder && this.#isRuleEnabled('copies refused')) return;
@@ -338,8 +370,7 @@ export class SlotMoves {
     const counted = isWrite && !this.#isRuleEnabled('both lists') ? [topology.owners] : lists;
     const most = isWrite ? this.#quorums.write : this.#quorums.read;
     for (const list of counted) {
-      const needed = most === 'majority' ? (sizeOf(list) >> 1) + 1 : Math.min(most, sizeOf(list));
-      if (sizeOf(answered & list) < needed) return;
+      if (sizeOf(answered & list) < sizeOfQuorum(most, list)) return;
     }
     coordinator.requests.delete(request);
     if (isWrite) {
@@ -473,6 +504,15 @@ export class SlotMoves {
     assert(node !== undefined, 'the node exists');
     return node;
   }
+}
+
+function sizeOfQuorum(most: Quorums['read'], list: NodeSet): number {
+  return most === 'majority' ? (sizeOf(list) >> 1) + 1 : Math.min(most, sizeOf(list));
+}
+
+/** Returns the members that are lost or marked as down. */
+function absentIn({ away = 0, lost }: SlotTopology): NodeSet {
+  return away | lost;
 }
 
 function isCoordinator({ topology, bit }: ModelNode): boolean {

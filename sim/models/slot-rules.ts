@@ -18,6 +18,9 @@ export const RULES = {
   'anew without lost': 'when a member is lost, earlier comparisons do not count',
   watermark: 'a node that receives a slot also adopts its purge watermark',
   'lost unheard': 'a node ignores the members that its current epoch declares lost',
+  'away outvoted':
+    'a cancellation goes on without a member only if that neither forms nor prevents a quorum',
+  'mark renewed': 'each step without a member refuses its requests from earlier epochs',
   'copies refused': 'a non-replica rejects copies, unless they come from a newer epoch',
   'level drop': 'before dropping a slot, a node sends its unreplicated writes to a new replica',
   'another actor': 'a node that drops a slot continues as a new actor',

@@ -7,7 +7,13 @@ import { EventRates } from './model-search.ts';
 import { type Change, type Quorums, SlotMoves, type Violation } from './slot-moves.ts';
 import { sizeOf } from './slot-node.ts';
 import type { Rule } from './slot-rules.ts';
-import { firstTopology, isMoving, type NodeSet, type SlotTopology } from './slot-topology.ts';
+import {
+  firstTopology,
+  isMoving,
+  type NodeSet,
+  type SlotTopology,
+  SWITCHING,
+} from './slot-topology.ts';
 
 export interface Shape {
   /** The sequence of preference lists to which the slot migrates. */
@@ -16,6 +22,8 @@ export interface Shape {
   /** Whether one member is declared lost while it is still running. */
   readonly hasLost?: boolean;
   readonly areOwnersFull?: boolean;
+  /** Whether members are marked as down while they are still running, and many plans cancelled. */
+  readonly hasAway?: boolean;
 }
 
 const MAJORITY: Quorums = { read: 2, write: 2 };
@@ -41,6 +49,19 @@ export const SHAPES = {
     hasLost: true,
     areOwnersFull: true,
   },
+  'one down': { lists: ONE_BY_ONE, quorums: MAJORITY, hasAway: true },
+  'one down, and full owners': {
+    lists: ONE_BY_ONE,
+    quorums: MAJORITY,
+    hasAway: true,
+    areOwnersFull: true,
+  },
+  'one down, W=1, R=N': { lists: ONE_BY_ONE, quorums: { read: 3, write: 1 }, hasAway: true },
+  'one down, while copies are raised and lowered': {
+    lists: [0b00111, 0b01111, 0b00111, 0b11111, 0b00011, 0b00111],
+    quorums: { read: 'majority', write: 'majority' },
+    hasAway: true,
+  },
 } as const satisfies Record<string, Shape>;
 
 export type ShapeName = keyof typeof SHAPES;
@@ -52,6 +73,7 @@ export interface Outcome {
   /** Number of completed migrations. */
   readonly moves: number;
   readonly acknowledged: number;
+  readonly hasSparedMember: boolean;
 }
 
 const NODES = 6;
@@ -106,8 +128,14 @@ class Schedule {
     const model = this.#model;
     for (let n = 0; n < EVENTS && model.violation === undefined; n++) this.#event();
     if (model.violation === undefined) model.settle();
-    const { violation, latest, acknowledged } = model;
-    return { violation, epochs: latest.epoch, moves: this.#listIndex, acknowledged };
+    const { violation, latest, acknowledged, hasSparedMember } = model;
+    return {
+      violation,
+      epochs: latest.epoch,
+      moves: this.#listIndex,
+      acknowledged,
+      hasSparedMember,
+    };
   }
 
   #event(): void {
@@ -171,6 +199,7 @@ class Schedule {
     let behind = 0;
     for (const { bit, topology } of nodes) if (topology !== latest) behind |= bit;
     behind &= ~latest.lost;
+    if (latest.away && this.#random.chance(0.9)) behind &= ~latest.away;
     if (behind === 0) return;
     const index = this.#memberOf(behind);
     // Epoch 1 is at index 0, so this is the topology after the node's current one.
@@ -184,17 +213,33 @@ class Schedule {
   #change(): Change {
     const random = this.#random;
     const { latest } = this.#model;
-    const { lists, hasLost = false } = this.#shape;
+    const { lists, hasAway = false, hasLost = false } = this.#shape;
     const chance = random.unit();
     // Node 0 is declared lost, because the later lists do not contain it.
     if (hasLost && latest.lost === 0 && chance < 0.02) return { kind: 'lose', lost: 1 };
     if (chance < 0.02) return { kind: 'other slot' };
+    const outage = hasAway ? this.#pickOutageStep() : undefined;
+    if (outage !== undefined) return outage;
     if (isMoving(latest)) {
       return { kind: chance > 1 - this.#cancelRate ? 'cancel' : 'advance' };
     }
     if (latest.owners === lists[this.#listIndex + 1]) this.#listIndex += 1;
     const next = lists[this.#listIndex + 1];
     return next === undefined ? { kind: 'other slot' } : { kind: 'plan', next };
+  }
+
+  /** Marks a member when the slot has switched, cancels the plan, and lets the member return. */
+  #pickOutageStep(): Change | undefined {
+    const random = this.#random;
+    const { latest } = this.#model;
+    const hasSwitched = latest.isOriginal === true && latest.stage >= SWITCHING;
+    if (!latest.away) {
+      if (!hasSwitched || random.chance(0.95)) return undefined;
+      return { kind: 'mark', away: 1 << this.#memberOf(latest.owners | latest.next) };
+    }
+    if (random.chance(isMoving(latest) ? 0.01 : 0.1)) return { kind: 'mark', away: 0 };
+    if (!isMoving(latest)) return { kind: 'other slot' };
+    return latest.isOriginal ? { kind: 'cancel' } : undefined;
   }
 
   /** Delivers a random message. Copies are lost or duplicated more often than responses. */

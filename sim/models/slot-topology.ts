@@ -28,6 +28,9 @@ interface Placement {
   readonly lost: NodeSet;
   /** Whether the current migration was planned, and is not the reversal of another. */
   readonly isOriginal?: boolean;
+  /** Members that are marked as down, and the epoch before which their requests are refused. */
+  readonly away?: NodeSet;
+  readonly awayIn?: number;
 }
 
 export interface SlotTopology extends Placement {
@@ -77,6 +80,11 @@ export function cancelled(topology: SlotTopology): SlotTopology {
   return changed(topology, { owners: next, next: owners, stage: back, isOriginal: false });
 }
 
+/** Marks exactly these members as down. */
+export function markedAway(topology: SlotTopology, away: NodeSet): SlotTopology {
+  return changed(topology, { away, awayIn: topology.epoch + 1 });
+}
+
 /** Returns the next epoch for a change that affects only another slot. */
 export function unchanged(topology: SlotTopology): SlotTopology {
   return topologyOf(topology.epoch + 1, topology.since, topology);
@@ -88,10 +96,10 @@ export function changed(topology: SlotTopology, change: Partial<Placement>): Slo
 }
 
 function topologyOf(epoch: number, since: number, placement: Placement): SlotTopology {
-  const { owners, next, stage, lost } = placement;
+  const { owners, next, stage, lost, away = 0 } = placement;
   const readers = stage <= FILLING ? owners : next;
   const writeLists = stage === FILLING || stage === SWITCHING ? [owners, next] : [readers];
   const writers = writeLists.reduce((one, other) => one | other);
-  const awaited = owners === next ? 0 : (owners | next) & ~lost;
+  const awaited = owners === next ? 0 : (owners | next) & ~lost & ~away;
   return { ...placement, epoch, since, readers, writeLists, writers, awaited };
 }

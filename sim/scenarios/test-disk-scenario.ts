@@ -1,7 +1,9 @@
 // A cluster on small disks, with a client that fills them and remembers what was acknowledged.
 
 import { assert } from '../../src/base/assert.ts';
+import type { Confirmation } from '../../src/cluster/node/control/members/member-changes.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
+import { DEFAULT_KEYSPACE, type Keyspace, PRESETS } from '../../src/dynamo/protocol/keyspace.ts';
 import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
@@ -13,7 +15,7 @@ export const DISK_BYTES = 4_000_000;
 export const RESERVE_BYTES = DISK_BYTES / 20;
 
 /** The files have the proportions of a real disk, although these sizes are below the defaults. */
-const STORAGE: EngineOptions = {
+export const STORAGE: EngineOptions = {
   reserve: { kind: 'bytes', bytes: RESERVE_BYTES },
   segmentBytesMax: RESERVE_BYTES / 8,
   memtableBytesMax: RESERVE_BYTES / 8,
@@ -51,6 +53,8 @@ export class DiskScenario {
   readonly cluster: RedisCluster;
   /** The acknowledged values. */
   readonly values = new Map<string, string>();
+  /** The keys whose deletion was acknowledged. */
+  readonly deleted = new Set<string>();
   /** The first words of the errors that writes have got. */
   readonly errors = new Set<string>();
   readonly #kind: (typeof KINDS)[DataKind];
@@ -81,20 +85,53 @@ export class DiskScenario {
 
   /** Writes a new key through each of a few nodes. Returns whether all writes have succeeded. */
   async write(bytes: number = this.#kind.bytes): Promise<boolean> {
-    const writes = Array.from({ length: WRITERS }, () => this.#writeOne(bytes));
+    const writes = Array.from({ length: WRITERS }, () => {
+      return this.#writeOne(`key:${this.#keyCount++}`, bytes);
+    });
     const results = await this.world.settle(Promise.all(writes));
     await this.world.runFor(WRITE_PAUSE_MS);
     return !results.includes(false);
   }
 
-  async #writeOne(bytes: number): Promise<boolean> {
-    const key = `key:${this.#keyCount++}`;
+  /**
+   * Overwrites or deletes so many different keys. A third of the changes are deletes. Returns
+   * whether all have succeeded.
+   */
+  async change(count: number): Promise<boolean> {
+    let isDone = true;
+    const { random } = this.world;
+    const keys = [...this.values.keys()];
+    for (let left = count; left > 0; left--) {
+      const [key] = keys.splice(random.between(0, keys.length - 1), 1) as [string];
+      const write = left % 3 === 0 ? this.#delete(key) : this.#writeOne(key, this.#kind.bytes);
+      if (!(await this.world.settle(write))) isDone = false;
+      await this.world.runFor(WRITE_PAUSE_MS / WRITERS);
+    }
+    return isDone;
+  }
+
+  async #writeOne(key: string, bytes: number): Promise<boolean> {
     const value = this.world.random.bytes(bytes);
     const [command, ...words] = this.#kind.write;
-    const reply = await this.send(command, key, ...words, value);
-    if (!(reply instanceof ReplyError)) this.values.set(key, value.toString('latin1'));
-    else this.errors.add(reply.text.startsWith('MISCONF') ? 'MISCONF' : reply.text);
-    return !(reply instanceof ReplyError);
+    const isDone = await this.#sendWrite(command, key, ...words, value);
+    if (isDone) this.values.set(key, value.toString('latin1'));
+    return isDone;
+  }
+
+  async #delete(key: string): Promise<boolean> {
+    const isDone = await this.#sendWrite('DEL', key);
+    if (isDone) this.deleted.add(key);
+    return isDone;
+  }
+
+  /** Forgets the key's value unless the write is refused, because it is unknown after a failure. */
+  async #sendWrite(command: string, key: string, ...words: readonly Word[]): Promise<boolean> {
+    const reply = await this.send(command, key, ...words);
+    const isFailed = reply instanceof ReplyError;
+    const isRefused = isFailed && reply.text.startsWith('MISCONF');
+    if (!isRefused) this.values.delete(key);
+    if (isFailed) this.errors.add(isRefused ? 'MISCONF' : reply.text);
+    return !isFailed;
   }
 
   /** Sends a command to a random node that is ready. */
@@ -128,12 +165,12 @@ export class DiskScenario {
   }
 
   /** Returns the keys that do not read back as they were acknowledged. */
-  async findWrongKeys(keys: readonly string[] = [...this.values.keys()]): Promise<string[]> {
+  async findWrongKeys(keys = [...this.values.keys(), ...this.deleted]): Promise<string[]> {
     const [command, ...words] = this.#kind.read;
     const wrong: string[] = [];
     for (const key of keys) {
       const reply = await this.world.settle(this.send(command, key, ...words));
-      if (reply !== this.values.get(key)) wrong.push(key);
+      if (reply !== (this.values.get(key) ?? null)) wrong.push(key);
     }
     return wrong;
   }
@@ -148,6 +185,19 @@ export class DiskScenario {
   listPausedNodes(): string[] {
     const conditions = this.cluster.running()[0]?.conditions() ?? [];
     return conditions.flatMap(({ kind, name }) => (kind === 'move-paused' ? name : []));
+  }
+
+  /** Lets other files take all but so many bytes of a node's free space. */
+  leaveFree(name: string, bytes: number): void {
+    const { directory } = this.cluster.machineOf(name);
+    directory.foreignBytes += directory.freeBytes() - bytes;
+  }
+
+  /** Changes N of the keyspace, with majorities as quorums. Rejects if the change is refused. */
+  async setCopies(n: number, confirmation: Confirmation = {}): Promise<void> {
+    const change = (current: Keyspace) => ({ ...current, ...PRESETS.quorum(n) });
+    const { keyspaceChanges } = this.node('n1');
+    await this.world.settle(keyspaceChanges.alter(DEFAULT_KEYSPACE.name, change, confirmation));
   }
 
   get isMoving(): boolean {

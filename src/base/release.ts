@@ -31,6 +31,9 @@ export const FULL_SENDERS_RELEASE = 6;
 /** The first release that counts large values in their own range (transfer/table-share.ts). */
 export const RANGE_BYTES_RELEASE = 6;
 
+/** The first release whose cancellations end without a replica (topology/missing-replicas.ts). */
+export const MISSING_REPLICAS_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

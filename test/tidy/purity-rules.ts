@@ -40,6 +40,7 @@ const PURE: readonly string[] = [
   'src/cluster/topology/topology.ts',
   'src/cluster/topology/placed-topology.ts',
   'src/cluster/topology/layout.ts',
+  'src/cluster/topology/missing-replicas.ts',
   'src/cluster/topology/voters.ts',
   'src/parts/datatypes/',
   'src/dynamo/protocol/consistency-level.ts',

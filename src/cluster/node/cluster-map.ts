@@ -332,6 +332,10 @@ export class ClusterMap implements ClusterView {
     return this.topology.isUnreachable(member);
   }
 
+  isHeldUp(keyspace: Keyspace, slot: Slot): boolean {
+    return this.topology.isHeldUp(keyspace, slot);
+  }
+
   /**
    * Whether a message with this epoch predates the time at which the member was marked as
    * unreachable.

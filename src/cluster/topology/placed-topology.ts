@@ -17,6 +17,7 @@ import type { IndexRecord } from './index-records.ts';
 import { copiesOf, type KeyspaceCopies } from './keyspace-copies.ts';
 import { applyRecords, type KeyspaceRecord, listDatabases } from './keyspace-records.ts';
 import { assignInitialOwners, Layout } from './layout.ts';
+import { canMigrateWithout } from './missing-replicas.ts';
 import {
   type AgreedTopology,
   type Closing,
@@ -29,6 +30,7 @@ import {
   RESTING,
   SWITCHING,
   type Topology,
+  toleratesMissingReplicas,
   type Voter,
 } from './topology.ts';
 import { chooseVoters } from './voters.ts';
@@ -250,9 +252,30 @@ export class PlacedTopology implements AgreedTopology {
       if (slot !== 0 && this.movesAsOne(keyspace.number)) return [];
       const sides = this.layouts.map((layout) => layout.tableOf(keyspace).primaries(slot));
       const isSame = new Set(sides.map(String)).size === 1 && !this.changesLevels(keyspace.number);
-      return isSame ? [] : sides.flat();
+      return isSame || !this.isHeldUp(keyspace, slot) ? [] : sides.flat();
     });
     return this.#downMembers.filter((member) => involved.includes(member));
+  }
+
+  /** Whether the slot has a replica that is marked as down, and cannot migrate without it. */
+  isHeldUp(keyspace: Keyspace, slot: Slot): boolean {
+    const isInvolved = this.layouts.some((layout) => {
+      const primaries = layout.tableOf(keyspace).primaries(slot);
+      return this.#downMembers.some((member) => primaries.includes(member));
+    });
+    return isInvolved && !this.migratesWithout(NO_MEMBERS, keyspace, slot);
+  }
+
+  /** Whether the slot migrates without these members, and those that are down or lost. */
+  migratesWithout(members: Members, keyspace: Keyspace, slot: Slot): boolean {
+    if (!toleratesMissingReplicas(this)) return false;
+    const memberAt = (index: MemberIndex) => this.members[index] as ClusterMember;
+    const isMissing = (index: MemberIndex) => {
+      return members.includes(index) || this.isUnreachable(index) || !isPresent(memberAt(index));
+    };
+    const sides = this.layouts.map((layout) => layout.sideOf(keyspace, slot));
+    const locations = { dataCenterOf: (index: MemberIndex) => memberAt(index).dataCenter };
+    return canMigrateWithout(isMissing, sides, locations);
   }
 
   /**

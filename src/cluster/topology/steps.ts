@@ -8,7 +8,8 @@
 //
 // A plan is cancelled by swapping its two layouts: a slot that was switching in one direction is
 // filling in the other. A slot that was only filling is back at once, because its old primaries
-// have served all its reads, and have taken part in all its writes.
+// have served all its reads, and have taken part in all its writes. The other slots do not wait for
+// a replica that their quorums can do without (missing-replicas.ts).
 
 import { KvorumError } from '../../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../../base/ids.ts';
@@ -41,6 +42,7 @@ import {
   type Placement,
   RESTING,
   SWITCHING,
+  toleratesMissingReplicas,
 } from './topology.ts';
 import { chooseVoters } from './voters.ts';
 
@@ -106,8 +108,9 @@ export function nextMigrationStep(
 ): AgreedTopology | undefined {
   const { moving } = topology.placement;
   if (moving === undefined) return withoutDrainedMembers(topology, progress);
+  const members = renewDownMarks(topology);
   if (slotsAt(moving.stages, ARRIVED).size === SLOT_COUNT) {
-    return next(topology, { placement: finalPlacement(topology) });
+    return next(topology, { members, placement: finalPlacement(topology) });
   }
   const stages = moving.stages.slice();
   for (const stage of listDueStages(stages, progress)) {
@@ -116,7 +119,19 @@ export function nextMigrationStep(
   }
   beginToFill(stages, progress);
   if (Buffer.compare(stages, moving.stages) === 0) return undefined;
-  return next(topology, { placement: { ...topology.placement, moving: { ...moving, stages } } });
+  const placement = { ...topology.placement, moving: { ...moving, stages } };
+  return next(topology, { members, placement });
+}
+
+/**
+ * Returns the members for the next step. A member may have learned of its mark and still be cut off
+ * from the controller. If its slots advance, it must not go on to serve them by an earlier stage.
+ */
+function renewDownMarks(topology: AgreedTopology): readonly ClusterMember[] {
+  if (!toleratesMissingReplicas(topology)) return topology.members;
+  return topology.members.map((member) => {
+    return member.awayIn === undefined ? member : { ...member, awayIn: topology.epoch + 1 };
+  });
 }
 
 /** Returns the stages whose slots may advance, because enough slots have been handed over. */

@@ -24,6 +24,7 @@
 
 import { crc32 } from '../../base/checksum.ts';
 import type { Address, ClusterId, KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
+import { MISSING_REPLICAS_RELEASE } from '../../base/release.ts';
 import { NODE_NUMBER_MAX } from '../../dynamo/causality/dot.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type { DiskState } from '../../dynamo/protocol/disk-state.ts';
@@ -59,7 +60,7 @@ export interface ClusterMember extends Member {
   /**
    * The epoch in which the member was marked as down during a migration. Until it has applied this
    * epoch, other nodes neither wait for it nor accept its requests. Its slots do not advance until
-   * the mark is removed.
+   * the mark is removed, except in a cancellation, each of whose steps renews the mark.
    */
   readonly awayIn?: number | undefined;
   /** The start of the disk's history, and the epoch of its last change; see disk-histories.ts. */
@@ -196,6 +197,12 @@ export interface Topology extends Omit<AgreedTopology, 'placement' | 'voters'> {
   readonly keyspaces: readonly Keyspace[];
   readonly placement?: Placement | undefined;
   readonly voters?: readonly Voter[] | undefined;
+}
+
+/** Whether the migration is a cancellation that may go on without some replicas of a slot. */
+export function toleratesMissingReplicas({ placement, release = 0 }: AgreedTopology): boolean {
+  const isCancellation = placement.moving !== undefined && !placement.moving.isOriginal;
+  return isCancellation && release >= MISSING_REPLICAS_RELEASE;
 }
 
 export function numberOf({ id, number }: ClusterMember): number {

@@ -94,11 +94,10 @@ export interface ClusterView {
    * declared lost.
    */
   isPresent(member: MemberIndex): boolean;
-  /**
-   * Whether the member is down and migrations proceed without waiting for it, except for the slots
-   * that it replicates.
-   */
+  /** Whether the member is down, and the slots that it does not hold up migrate without it. */
   isUnreachable(member: MemberIndex): boolean;
+  /** Whether the slot has an unreachable replica, and cannot migrate without it. */
+  isHeldUp(keyspace: Keyspace, slot: Slot): boolean;
   /**
    * Returns the members that replace unreachable primaries, in order of preference, each on a
    * distinct host.

@@ -212,6 +212,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
       isChanging: false,
     },
     isUnreachable: () => false,
+    isHeldUp: () => false,
     isOverruled: () => false,
     refuseOverruled: () => {},
     keyspace: () => KEYSPACE,

@@ -44,12 +44,6 @@ function countReceivedKeys(scenario: DiskScenario, name: string): number {
   return scenario.node(name).repairScheduler.counters.keysFetched;
 }
 
-/** Lets other files take all but so many bytes of the free space. */
-function leaveFree({ cluster }: DiskScenario, name: string, bytes: number): void {
-  const { directory } = cluster.machineOf(name);
-  directory.foreignBytes += directory.freeBytes() - bytes;
-}
-
 for (const kind of DATA_KINDS) {
   test(`a new node cures three disks that are full of ${kind}`, async () => {
     const scenario = await DiskScenario.begin({ kind, moveBytesPerSecond: 300_000 });
@@ -84,7 +78,7 @@ test('a new node cures six full disks', async () => {
 test('little data moves to a disk with less than twice its reserve free', async () => {
   const scenario = await DiskScenario.begin();
   await scenario.fillTo(0.01);
-  leaveFree(scenario, 'n4', 1.9 * RESERVE_BYTES);
+  scenario.leaveFree('n4', 1.9 * RESERVE_BYTES);
   await join(scenario, 'n4');
   const { violations, fits } = await watchMove(scenario);
   deepEqual({ violations, fits }, { violations: [], fits: true });
@@ -93,7 +87,7 @@ test('little data moves to a disk with less than twice its reserve free', async 
 test('a join ends although the old nodes that gain slots stay short of space', async () => {
   const scenario = await DiskScenario.begin({ nodes: 4 });
   await scenario.fillTo(0.25);
-  for (const name of scenario.cluster.names) leaveFree(scenario, name, 0.7 * RESERVE_BYTES);
+  for (const name of scenario.cluster.names) scenario.leaveFree(name, 0.7 * RESERVE_BYTES);
   await scenario.world.runFor(3_000);
   await join(scenario, 'n5');
   deepEqual((await watchMove(scenario)).violations, []);
@@ -104,7 +98,7 @@ for (const kind of ['small values', 'collections'] as const) {
   test(`disks without room for deletes hand over their ${kind}`, async () => {
     const scenario = await DiskScenario.begin({ kind });
     await scenario.fillTo(0.4);
-    for (const name of scenario.cluster.names) leaveFree(scenario, name, 0.45 * RESERVE_BYTES);
+    for (const name of scenario.cluster.names) scenario.leaveFree(name, 0.45 * RESERVE_BYTES);
     await scenario.world.runFor(3_000);
     await join(scenario, 'n4');
     deepEqual((await watchMove(scenario)).violations, []);
@@ -141,7 +135,7 @@ test('a rebuild pauses before it fills the disk, and resumes with room', async (
 
 const RECEIVER_FATES: Record<string, (scenario: DiskScenario) => void> = {
   'has room': () => undefined,
-  'is full': (scenario) => leaveFree(scenario, 'n3', 0.4 * RESERVE_BYTES),
+  'is full': (scenario) => scenario.leaveFree('n3', 0.4 * RESERVE_BYTES),
   'is down': ({ cluster }) => cluster.crash('n3'),
 };
 

@@ -14,6 +14,9 @@
 // new primary replaces each that leaves: the new primaries get everything, so no write is missing
 // on more primaries than before.
 //
+// An old primary that is lost or marked as down hands nothing over. The controller decides whether
+// the slot may advance without it (topology/missing-replicas.ts).
+//
 // A primary that lost its disk hands nothing over until it has been rebuilt.
 //
 // Handover progress is kept only in memory, so the comparisons are repeated after a restart.
@@ -72,16 +75,17 @@ function sidesOf(
     : { receivers: reading, sources: others };
 }
 
-/** Whether this node keeps the slot, and new primaries replace all that leave. */
+/** Whether this node keeps the slot, and reachable new primaries replace all that leave. */
 function isKeptAmongReplacements(view: ClusterView, keyspace: Keyspace, slot: Slot): boolean {
   const { receivers, sources } = sidesOf(view, keyspace, slot);
   const other = view.otherSide(keyspace, slot)?.keyspace;
   if (other === undefined || !haveSameLevels(other, keyspace)) return false;
   if (!sources.includes(view.self)) return false;
+  const filled = receivers.filter((each) => sources.includes(each) || !view.isUnreachable(each));
   // A quorum may count the copies of one data center.
   return sources.every((source) => {
     const isNear = (member: MemberIndex) => view.dataCenterOf(member) === view.dataCenterOf(source);
-    return receivers.filter(isNear).length >= sources.filter(isNear).length;
+    return filled.filter(isNear).length >= sources.filter(isNear).length;
   });
 }
 
@@ -225,7 +229,8 @@ export class Handover {
       let open = slots.intersection(rebuild.slotsIn(keyspace));
       const excused = this.#findExcusedSlots(keyspace);
       for (const [member, of] of owed) {
-        if (view.isPresent(member)) open = open.union(of.without(excused));
+        const isAbsent = !view.isPresent(member) || view.isUnreachable(member);
+        if (!isAbsent) open = open.union(of.without(excused));
       }
       due = due.union(slotsWaitingFor(view, keyspace, slots));
       unfinished = unfinished.union(slotsWaitingFor(view, keyspace, open));

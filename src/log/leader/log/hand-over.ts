@@ -119,9 +119,8 @@ export class HandOver {
       // The predicate is called for at least one slot of each pair of groups.
       view.slotsWhere((slot) => {
         const other = this.#groups.otherSideOf(number, slot);
-        // The slots of a member that is away do not advance, and its groups may have no majority.
-        const isBlocked = view.holders(keyspace, slot).some((each) => view.isUnreachable(each));
-        if (other === undefined || isBlocked) return false;
+        // A slot that is held up does not advance, and its groups may have no majority.
+        if (other === undefined || view.isHeldUp(keyspace, slot)) return false;
         const current = this.#groups.ofSlot(number, slot);
         if (own.has(current) && !found.has(current)) found.set(current, new Set());
         if (own.has(other) && view.ledSince(keyspace, slot) > 0) {

@@ -52,11 +52,12 @@ import {
   type AgreedTopology,
   isAwaited,
   isPresent,
+  toleratesMissingReplicas,
   type Voter,
 } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import { withDiskSpace } from './space-progress.ts';
+import { findSlotsWithoutFullMember, withDiskSpace } from './space-progress.ts';
 import type { TopologyLearner } from './topology-learner.ts';
 
 /** Interval between two polls. */
@@ -402,6 +403,9 @@ export class Controller {
       else if (!this.#downSinceMs.has(index)) this.#downSinceMs.set(index, nowMs);
       const taken = states.get(index)?.taken ?? map.gossip.heartbeat(index).epoch;
       if (!isAwaited(member, taken)) {
+        // Each step would renew the mark of a member that is back, and so keep it out.
+        const isBack = isPresent(member) && map.isAlive(index) && slotHolders.includes(index);
+        if (isBack && toleratesMissingReplicas(map.topology)) return 'unknown';
         if (isPresent(member)) unreachable.add(index);
         continue;
       }
@@ -471,13 +475,14 @@ export class Controller {
     const { topology } = map;
     let open = SlotSet.NONE;
     for (const member of map.present) {
+      if (map.isUnreachable(member)) continue; // The slots that need it are held up.
       const bits = states.get(member)?.handedOver;
       const taken = bits === undefined ? SlotSet.NONE : SlotSet.ofBits(bits);
       for (const { number } of topology.configured) {
         if (topology.twinOf(number) !== number) continue;
-        open = open.union(
-          slotsWaitingFor(map, number, slotsToTakeOver(map, number, member)).without(taken),
-        );
+        const spared = findSlotsWithoutFullMember(map, number, member);
+        const due = slotsToTakeOver(map, number, member).without(spared);
+        open = open.union(slotsWaitingFor(map, number, due).without(taken));
       }
     }
     return {

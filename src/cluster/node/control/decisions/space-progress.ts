@@ -2,7 +2,7 @@
 // short of space, the tranches are small, and each is finished without waiting for the next, so
 // that the member frees space early. Slots do not begin to fill on a member without room.
 
-import { SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { slotsWaitingFor } from '../../../../dynamo/replication/repair/handover.ts';
@@ -29,6 +29,29 @@ export function withDiskSpace(progress: Progress, map: ClusterMap): Progress {
   if (relieving.length === 0) return { ...progress, crowded };
   const tranche = computeSmallestTranche(SLOT_COUNT - (progress.unchanged?.size ?? 0));
   return { ...progress, crowded, relieving, tranche, isOverdue: true };
+}
+
+/**
+ * Returns the slots that a full member keeps, and that migrate although it cannot store the writes
+ * that it has missed. `number` stands for all its twins, whose quorums may differ.
+ */
+export function findSlotsWithoutFullMember(
+  map: ClusterMap,
+  number: KeyspaceNumber,
+  member: MemberIndex,
+): SlotSet {
+  if (!map.rejectsWrites(member)) return SlotSet.NONE;
+  const { topology } = map;
+  const full = map.present.filter((each) => map.rejectsWrites(each));
+  const twins = topology.configured.filter((each) => topology.twinOf(each.number) === number);
+  return topology.slotsWhere((slot) => {
+    return twins.every((keyspace) => {
+      const isKept = topology.layouts.every((layout) => {
+        return layout.tableOf(keyspace).primaries(slot).includes(member);
+      });
+      return isKept && topology.migratesWithout(full, keyspace, slot);
+    });
+  });
 }
 
 /** Whether this node gives up more slots in the migration than it gains, over all keyspaces. */

@@ -27,6 +27,7 @@ const VIEW = {
   epoch: 2,
   self: 0,
   isPresent: () => true,
+  isUnreachable: () => false,
   ...createSlotQueries(primaries),
   keyspace: () => DEFAULT_KEYSPACE,
   memberCount: 4,

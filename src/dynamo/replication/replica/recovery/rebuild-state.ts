@@ -250,9 +250,25 @@ export class RebuildState {
     for (let member = 0; member < view.memberCount; member++) {
       const isOther = member !== view.self && view.isPresent(member);
       const shared = isOther ? own.intersection(view.heldBy(keyspace, member)) : SlotSet.NONE;
-      byMember.set(member, slots.union(byMember.get(member) ?? SlotSet.NONE).intersection(shared));
+      const due = slots.union(byMember.get(member) ?? SlotSet.NONE).intersection(shared);
+      const isDown = view.isUnreachable(member);
+      byMember.set(member, isDown ? due.without(this.#findSlotsFillingAnyway(keyspace)) : due);
     }
+    const before = progress.slots;
     progress.slots = unionOf(byMember);
+    if (before.without(progress.slots).intersection(own).size > 0) progress.isSaved = false;
+  }
+
+  /**
+   * Returns the slots that this node receives in spite of an unreachable replica. The primaries
+   * that serve them have a quorum of each write, so no write depends on what this node once had.
+   */
+  #findSlotsFillingAnyway(keyspace: Keyspace): SlotSet {
+    const { view } = this.#context;
+    return view.slotsWhere((slot) => {
+      if (!view.isFilling(keyspace, slot) || view.isHeldUp(keyspace, slot)) return false;
+      return !view.primaries(keyspace, slot).includes(view.self);
+    });
   }
 
   /**
