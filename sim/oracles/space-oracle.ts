@@ -1,7 +1,8 @@
-// Follows a migration on disks of a finite size, while a client reads and writes:
+// Follows a migration on disks of a finite size, while a client reads, writes, overwrites and
+// deletes:
 //
 // - If the data fits the new layout with the reserve of moves, the migration ends, writes succeed,
-//   and each disk holds at most 1.2 times its live data.
+//   and once they have stopped, each disk holds at most 1.2 times its live data.
 // - If it does not fit, the migration pauses, a condition says so, and no write is refused.
 // - In either case all reads succeed, nothing is lost, and a write fails only with MISCONF.
 //
@@ -21,11 +22,13 @@ const USED_FACTOR_MAX = 1.2;
 const OVERHEAD_FACTOR = 1.1;
 const MOVE_MS_MAX = 60_000;
 const PAUSED_MS = 10_000;
-const FREEING_MS_MAX = 30_000;
+/** A node takes up to three windows of ten seconds to notice that it is idle, and to flush. */
+const FREEING_MS_MAX = 45_000;
 const REQUEST_INTERVAL_MS = 1_000;
 /** The client's own writes must not fill the disks. */
 const PROBE_BYTES = 100;
 const READS_PER_INTERVAL = 4;
+const CHANGES_PER_INTERVAL = 3;
 
 export interface MoveReport {
   readonly fits: boolean;
@@ -47,11 +50,12 @@ export async function watchMove(scenario: DiskScenario): Promise<MoveReport> {
   let runningMs = world.nowMs;
   const endMs = world.nowMs + MOVE_MS_MAX;
   while (scenario.isMoving && world.nowMs < Math.min(endMs, runningMs + PAUSED_MS)) {
-    const keys = [...scenario.values.keys()];
+    const keys = [...scenario.values.keys(), ...scenario.deleted];
     const sample = Array.from({ length: READS_PER_INTERVAL }, () => world.random.pick(keys));
     if ((await scenario.findWrongKeys(sample)).length > 0) violations.add('a read has failed');
     if (await scenario.write(PROBE_BYTES)) hadRoomMeanwhile ||= scenario.isMoving && hasRoom();
     else refusals += 1;
+    if (!(await scenario.change(CHANGES_PER_INTERVAL))) refusals += 1;
     if (scenario.listPausedNodes().length === 0) runningMs = world.nowMs;
     await world.runFor(REQUEST_INTERVAL_MS);
   }

@@ -19,7 +19,7 @@ export interface NodeDisk {
   /** The free space below which the node refuses writes. Moves leave more (move-reserve.ts). */
   readonly reservedBytes: number;
   readonly liveBytes: number;
-  /** Data that is deleted, replaced or given away, and whose space the node can free. */
+  /** Data that is deleted, replaced or given away, and whose space the node frees when needed. */
   readonly deadBytes: number;
 }
 

@@ -422,6 +422,8 @@ export interface EngineStats {
   readonly deadBytes: number;
   /** The part of `deadBytes` that is in dropped slots. Up to a twentieth of a file may stay. */
   readonly droppedBytes: number;
+  /** The part of `deadBytes` that is freed at the latest when the disk needs the space. */
+  readonly freeableBytes: number;
   /** Number of failed flush, compaction and scrub attempts. Each failure is retried. */
   readonly backgroundFailures: number;
   /** Number of writes whose acknowledgement was delayed, and of writes rejected with OVERLOADED. */

@@ -47,6 +47,7 @@ import type {
   Written,
 } from './engine.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
+import type { Ballast } from './files/ballast.ts';
 import { type OpenIdentity, OwnIdentity } from './files/identity-file.ts';
 import { Flusher } from './flusher.ts';
 import { DiskMonitor } from './health/disk-monitor.ts';
@@ -79,6 +80,7 @@ export interface RecoveredState {
   readonly cache: BlockCache;
   readonly memory: MemoryBudget;
   readonly space: SpaceWatch;
+  readonly ballast: Ballast;
   readonly scrubProgress: ScrubProgress | undefined;
 }
 
@@ -155,6 +157,7 @@ export class LogStructuredEngine implements Engine {
       options: limits,
       tail: recovered.log,
       hasRoomFor: (bytes) => recovered.space.hasRoomFor(bytes),
+      makeRoom: () => recovered.ballast.makeRoom(),
     });
     this.#monitor = new DiskMonitor({ host, log: this.#log, onRepaired: () => this.#retryWork() });
     this.#view = this.#currentView();
@@ -523,6 +526,7 @@ export class LogStructuredEngine implements Engine {
         flusher.counts.expiredBytesStripped + compactor.counts.expiredBytesStripped,
       deadBytes: this.#reclaimer.deadBytes,
       droppedBytes: this.#reclaimer.drops.droppedBytes,
+      freeableBytes: this.#reclaimer.freeableBytes,
       backgroundFailures: flusher.loop.failures + compactor.loop.failures + this.#scrubber.failures,
       ...this.#counts,
       blockCacheBytes: cache.bytes,
@@ -725,6 +729,7 @@ export class LogStructuredEngine implements Engine {
       const stopped = [this.#flusher.stop(), this.#compactor.stop(), this.#scrubber.stop()];
       await Promise.allSettled([
         logClosed,
+        this.#recovered.ballast.stop(),
         this.#identity.stop(),
         this.#monitor.stop(),
         this.transfers.stop(),

@@ -8,6 +8,7 @@ import { PLAN_DEFAULTS } from './compaction/compaction-plan.ts';
 import type { CompactorOptions } from './compaction/compactor.ts';
 import type { Engine } from './engine.ts';
 import { ADDRESS_NAME } from './files/address-file.ts';
+import { BALLAST_NAME, Ballast } from './files/ballast.ts';
 import { CLUSTER_NAME } from './files/cluster-file.ts';
 import {
   checkOwner,
@@ -53,6 +54,7 @@ export {
   readAddressRecord,
   writeAddressRecord,
 } from './files/address-file.ts';
+export { BALLAST_BYTES } from './files/ballast.ts';
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './files/cluster-file.ts';
 export { readIdentity, writeIdentity } from './files/identity-file.ts';
 export { OPEN_FILES_MAX } from './files/open-files.ts';
@@ -136,6 +138,8 @@ export interface EngineOptions {
    * once. Defaults to 5 s.
    */
   readonly releasedWaitMs?: number;
+  /** The largest size of the ballast (files/ballast.ts). There is none by default. */
+  readonly ballastBytes?: number;
   /** Returns the removals that are retained until Engine.retainRemovals(); none by default. */
   readonly retentionAtStart?: EngineLimits['retentionAtStart'];
 }
@@ -180,7 +184,8 @@ export async function openEngine(
       memory.setUsage('heap', limits.heapBytes);
       memory.reserveForJobs(options.jobThreadBytes ?? 0);
       const parts = { lock, identity, memtables, log, tables, cache, space, scrubProgress };
-      return new LogStructuredEngine(host, { ...parts, memory }, limits);
+      const ballast = new Ballast(host, space, options.ballastBytes ?? 0);
+      return new LogStructuredEngine(host, { ...parts, ballast, memory }, limits);
     } catch (error) {
       await tables.close();
       throw error;
@@ -267,7 +272,7 @@ export function isEngineFile(name: string): boolean {
   return isWhole || name === UNFINISHED_NAME || name === PROBE_NAME || isData(name);
 }
 
-const WHOLE_FILES = [IDENTITY_NAME, MANIFEST_NAME, SCRUB_NAME];
+const WHOLE_FILES = [BALLAST_NAME, IDENTITY_NAME, MANIFEST_NAME, SCRUB_NAME];
 
 /**
  * Durably starts a new incarnation, which also clears the clean-shutdown flag. On a full disk the

@@ -48,6 +48,8 @@ export class SpaceWatch {
   #timer: Timer | undefined;
   /** Called when free space falls below the reserve. */
   onLow: () => void = () => undefined;
+  /** Called after each successful check. */
+  onChecked: () => void = () => undefined;
 
   constructor(host: Pick<Host, 'clock' | 'disk' | 'log'>, reserve: DiskReserve | undefined) {
     this.#host = host;
@@ -87,13 +89,21 @@ export class SpaceWatch {
     return this.#freeBytes - bytes < NEARLY_LOW_FACTOR * this.#reservedBytes;
   }
 
+  /**
+   * Whether dead bytes are about to take the space of writes, or the room in which a migration lets
+   * the data grow. That room is at most the size of the data, and at most the reserve again.
+   */
+  isCrowdedBy({ deadBytes, dataBytes }: { deadBytes: number; dataBytes: number }): boolean {
+    return !this.hasRoomFor(deadBytes + Math.min(dataBytes, this.#reservedBytes));
+  }
+
   get stats(): SpaceStats {
     return { disk: this.#space, reservedBytes: this.#reservedBytes, isLow: this.#isLow };
   }
 
   /** Checks the free space immediately and then periodically. Resolves after the first check. */
   async start(): Promise<void> {
-    await this.#check();
+    await this.check();
     if (this.#isStopped) return;
     const checkMs = this.isNearlyLowAfter(0) ? CHECK_NEARLY_LOW_MS : CHECK_INTERVAL_MS;
     this.#timer = this.#host.clock.about(checkMs, () => void this.start());
@@ -107,7 +117,7 @@ export class SpaceWatch {
     this.#uncheckedBytes += loggedBytes - this.#loggedBytes;
     this.#loggedBytes = loggedBytes;
     if (this.#isLow || !this.isNearlyLowAfter(this.#uncheckedBytes)) return;
-    void this.#check();
+    void this.check();
   }
 
   stop(): void {
@@ -132,7 +142,8 @@ export class SpaceWatch {
     return reservedBytes(this.#space?.totalBytes ?? 0, this.#reserve);
   }
 
-  async #check(): Promise<void> {
+  /** Checks the free space ahead of time. It never rejects. */
+  async check(): Promise<void> {
     const { disk, log } = this.#host;
     try {
       this.#space = await disk.space();
@@ -149,6 +160,7 @@ export class SpaceWatch {
     const upkeepReserved = upkeepReservedBytes(this.#reservedBytes);
     this.#isLow = isSpaceLow(freeBytes, this.#reservedBytes, wasLow);
     this.#isExhausted = isSpaceLow(freeBytes, upkeepReserved, this.#isExhausted);
+    this.onChecked();
     if (this.#isLow === wasLow) return;
     const fields = { freeBytes, reservedBytes: this.#reservedBytes };
     if (!this.#isLow) return log.info('disk-space-back', fields);

@@ -29,7 +29,7 @@ import { startNode } from '../../cluster/node/start-node.ts';
 import { PlacedTopology } from '../../cluster/topology/placed-topology.ts';
 import { type ClusterMember, isPresent } from '../../cluster/topology/topology.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
-import { readIdentity } from '../../parts/storage/open-engine.ts';
+import { BALLAST_BYTES, readIdentity } from '../../parts/storage/open-engine.ts';
 import type { AccessControl } from '../../redis/auth/access-control.ts';
 import { requireClientCertificates } from '../../server/http/client-certificates.ts';
 import { type HttpServer, startHttpServer } from '../../server/http/http-server.ts';
@@ -217,7 +217,12 @@ export class NodeProcess implements LinkedNode {
     const { antiEntropyMs, moveBytesPerSecond, relieveAfterMs } = this.#config;
     const { gossip, peerBind } = this.#config;
     const heapBytes = chargedHeapBytes(this.#config.storage.memoryBytes);
-    const storage = { ...this.#config.storage, heapBytes, jobThreadBytes: JOB_THREAD_BYTES };
+    const storage = {
+      ...this.#config.storage,
+      heapBytes,
+      jobThreadBytes: JOB_THREAD_BYTES,
+      ballastBytes: BALLAST_BYTES,
+    };
     await checkMergeFunctions(this.#host.guests, mergesOf(topology));
     const access = await openAccessControl(this.#config, {
       clock: this.#host.clock,

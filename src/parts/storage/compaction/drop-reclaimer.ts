@@ -1,6 +1,8 @@
 // Decides when the space of dropped slots is freed; drop-plan.ts decides how. A migration releases
 // slots in tranches, and each tranche has a part of every value file and of the newer tables. So
 // these files are rewritten once, after the last tranche, unless space is short.
+//
+// On an idle or crowded node, the same steps free the overwritten values in value files.
 
 import type { SpaceWatch } from '../space-watch.ts';
 import type { TableStore } from '../tables/table-store.ts';
@@ -14,7 +16,12 @@ import {
   planDroppedTable,
   planEvacuation,
 } from './drop-plan.ts';
-import { type CompactionStep, findMovableFiles, type ValueFileInfo } from './relocation.ts';
+import {
+  type CompactionStep,
+  findMovableFiles,
+  hasMuchGarbage,
+  type ValueFileInfo,
+} from './relocation.ts';
 
 export interface DropReclaimerDependencies {
   readonly tables: TableStore;
@@ -35,6 +42,8 @@ export class DropReclaimer {
   expectsReleases = false;
   /** The sequence of the last drop of released slots. */
   releasedUpTo = 0;
+  /** If set, value files are evacuated while more than this share of them is garbage. */
+  garbageShare: number | undefined;
   readonly #dependencies: DropReclaimerDependencies;
   /** The value files that are being evacuated. They free space only when all values are gone. */
   #batch: ReadonlySet<number> = new Set();
@@ -57,7 +66,7 @@ export class DropReclaimer {
     return this.#dependencies.space.isNearlyLowAfter(this.droppedBytes);
   }
 
-  /** Whether plan() may return a step. This does not look at the references to value files. */
+  /** Whether plan() may return a step. */
   get isDue(): boolean {
     if (this.#mustWait) return false;
     return this.#planTable() !== undefined || this.#findFiles().length > 0;
@@ -101,7 +110,20 @@ export class DropReclaimer {
       droppedBytes: manifest.droppedValueBytes,
     };
     const due = findDroppedFiles(state, this.#limits);
-    return [...new Set([...due, ...readable.filter(({ number }) => this.#batch.has(number))])];
+    const begun = readable.filter(({ number }) => this.#batch.has(number));
+    return [...new Set([...due, ...this.#findFilesWithGarbage(), ...begun])];
+  }
+
+  #findFilesWithGarbage(): ValueFileInfo[] {
+    const { set, values } = this.#dependencies.tables;
+    const { sound, suspects } = set.infos;
+    const shareMin = this.garbageShare;
+    if (shareMin === undefined || !hasMuchGarbage(sound, values.readable, shareMin)) return [];
+    const files = findMovableFiles(sound, suspects, values.readable);
+    const droppedBytes = new Map(files.map((file) => [file.number, file.bytes - file.liveBytes]));
+    const due = findDroppedFiles({ sound, files, droppedBytes }, { ...this.#limits, shareMin });
+    const numbers = new Set(due.map(({ number }) => number));
+    return values.readable.filter(({ number }) => numbers.has(number));
   }
 
   #planEvacuation(): CompactionStep | undefined {

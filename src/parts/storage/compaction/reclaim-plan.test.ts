@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { TableInfo } from '../table-entry.ts';
 import { TableLevels } from '../table-levels.ts';
 import { keyAt } from './key-region.ts';
-import { type DeadBytes, planReclaim } from './reclaim-plan.ts';
+import { DEAD_SHARES, type DeadBytes, planReclaim } from './reclaim-plan.ts';
 
 const OPTIONS = { tableBytesTarget: 6_400 };
 
@@ -18,7 +18,7 @@ function tableOf(number: number, level: number, rest: Partial<TableInfo> = {}): 
 
 function planFor(sound: TableInfo[], first: Partial<DeadBytes>, isIdle = false) {
   const dead = new Map([[1, { expired: 0, obsolete: 0, dropped: 0, ...first }]]);
-  return planReclaim({ sound, dead, isIdle }, OPTIONS);
+  return planReclaim({ sound, dead, deadShare: DEAD_SHARES[isIdle ? 'idle' : 'busy'] }, OPTIONS);
 }
 
 test('a table is rewritten only if that frees enough relative to the bytes written', () => {
@@ -27,7 +27,7 @@ test('a table is rewritten only if that frees enough relative to the bytes writt
   };
   const plain = tableOf(1, 20);
   deepEqual([isDue(plain, 2_399), isDue(plain, 2_400)], [false, true]);
-  deepEqual([isDue(plain, 999, true), isDue(plain, 1_000, true)], [false, true]);
+  deepEqual([isDue(plain, 599, true), isDue(plain, 600, true)], [false, true]);
   // Large values are not rewritten with their table, but a step must free a minimum.
   const pointers = tableOf(1, 20, { bytes: 60, values: [{ file: 9, values: 60, bytes: 60_000 }] });
   deepEqual([isDue(pointers, 99), isDue(pointers, 100)], [false, true]);

@@ -41,20 +41,18 @@ export interface TablesToReclaim {
    * examined yet.
    */
   readonly dead: ReadonlyMap<number, DeadBytes | 'unsampled'>;
-  /** Whether the node receives almost no writes. */
-  readonly isIdle: boolean;
+  /** The share of dead bytes at which a table is worth rewriting; see DEAD_SHARES. */
+  readonly deadShare: number;
 }
 
-/**
- * Maximum bytes that a step may write per byte freed. At this ratio a table is rewritten when 40 %
- * of it is dead.
- */
-const COST_MAX = 1.5;
-/**
- * On an idle node compaction competes with no other work, so a table is rewritten when a sixth of
- * it is dead.
- */
-const IDLE_COST_MAX = 5;
+/** The share of a file that may be dead. A share of 1/n writes n − 1 bytes per freed byte. */
+export const DEAD_SHARES = {
+  busy: 0.4,
+  /** The node receives almost no writes, so compaction competes with no other work. */
+  idle: 1 / 10,
+  /** The disk needs the space (SpaceWatch.isCrowdedBy). */
+  crowded: 1 / 20,
+} as const;
 /**
  * Reading a byte of a mask (a newer, overlapping table) costs about a quarter as much as reading
  * and rewriting a byte.
@@ -81,10 +79,10 @@ function estimateWrittenBytes(table: TableInfo, freedBytes: number): number {
 
 /** Returns the step that frees the most bytes for its cost, or undefined if no step is due. */
 export function planReclaim(
-  { sound, levels = TableLevels.of(sound), dead, isIdle }: TablesToReclaim,
+  { sound, levels = TableLevels.of(sound), dead, deadShare }: TablesToReclaim,
   { tableBytesTarget }: Pick<PlanOptions, 'tableBytesTarget'>,
 ): CompactionPlan | undefined {
-  const costMax = isIdle ? IDLE_COST_MAX : COST_MAX;
+  const costMax = 1 / deadShare - 1;
   const freedMin = Math.max(1, FREED_SHARE_MIN * tableBytesTarget);
   let best: CompactionPlan | undefined;
   const consider = (table: TableInfo, freed: number, masksOf: () => readonly TableInfo[]) => {

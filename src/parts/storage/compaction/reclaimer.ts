@@ -11,19 +11,20 @@
 import { crc32 } from '../../../base/checksum.ts';
 import type { Clock, Timer } from '../../../base/host/host.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
+import type { SpaceWatch } from '../space-watch.ts';
 import { firstMix } from '../sstable/filter.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import { type CompactionPlan, type PlanOptions, valueBytesOf } from './compaction-plan.ts';
 import { DeadBytesEstimator } from './dead-bytes.ts';
 import { DropReclaimer, type DropReclaimerDependencies } from './drop-reclaimer.ts';
-import { FREED_SHARE_MIN, planReclaim } from './reclaim-plan.ts';
+import { DEAD_SHARES, FREED_SHARE_MIN, planReclaim } from './reclaim-plan.ts';
 
 export interface ReclaimerDependencies {
   readonly clock: Clock;
   readonly nodeId: string;
   readonly tables: TableStore;
   readonly memtables: MemtableStack;
-  readonly space: DropReclaimerDependencies['space'];
+  readonly space: DropReclaimerDependencies['space'] & Pick<SpaceWatch, 'isCrowdedBy'>;
   readonly options: PlanOptions;
   /** Returns the current size of the commit log and the total bytes written to it. */
   readonly logStats: () => { readonly logBytes: number; readonly logBytesWritten: number };
@@ -84,6 +85,11 @@ const REPLACED_SHARE_MIN = 1 / 8;
  */
 const RECLAIM_SECONDS = 10;
 const PACE_MAX = 32 * 1024 * 1024;
+/**
+ * The overwritten and expired bytes that may stay on a crowded disk, as a share of the files. It
+ * exceeds DEAD_SHARES.crowded, because a step also pays for reading the newer tables.
+ */
+const KEPT_SHARE = 1 / 16;
 
 export class Reclaimer {
   readonly estimator: DeadBytesEstimator;
@@ -97,6 +103,7 @@ export class Reclaimer {
   /** A number from 0 to 1 that differs between nodes, and changes with each early flush. */
   #spread: number;
   #isIdle = false;
+  #deadShare: number = DEAD_SHARES.busy;
   #isStopped = false;
   #leastPace = 0;
   #sliceTables = TABLES_PER_SLICE;
@@ -126,12 +133,24 @@ export class Reclaimer {
     return dead + dropped + Math.max(0, recordsBytes - usedBytes);
   }
 
+  /** The part of `deadBytes` that is freed at the latest when the disk needs the space. */
+  get freeableBytes(): number {
+    const { deadBytes } = this;
+    const otherBytes = Math.max(0, deadBytes - this.drops.droppedBytes);
+    return deadBytes - Math.min(otherBytes, KEPT_SHARE * (this.#fileBytes - deadBytes));
+  }
+
+  get #fileBytes(): number {
+    const { set, values } = this.#dependencies.tables;
+    return set.bytes + values.bytes;
+  }
+
   /** Returns the step that is due according to the latest estimates. */
   plan(): CompactionPlan | undefined {
     const { options, tables } = this.#dependencies;
     const { sound, levels } = tables.set.infos;
     return planReclaim(
-      { sound, levels, dead: this.estimator.estimates, isIdle: this.#isIdle },
+      { sound, levels, dead: this.estimator.estimates, deadShare: this.#deadShare },
       options,
     );
   }
@@ -189,10 +208,19 @@ export class Reclaimer {
     const { dead, unflushed } = this.estimator.totals();
     if (clock.monotonicMs() - this.#window.startMs >= WINDOW_MS) this.#endWindow(unflushed);
     if (this.#isNearlyFull()) this.#flushEarly();
+    this.#chooseDeadShare();
     const isDue = this.plan() !== undefined;
     const pace = isDue ? Math.min(PACE_MAX, dead / RECLAIM_SECONDS) : 0;
     this.#leastPace = this.#isIdle ? PACE_MAX : pace;
     if (isDue || this.drops.isDue) onDue();
+  }
+
+  #chooseDeadShare(): void {
+    const sizes = { deadBytes: this.deadBytes, dataBytes: this.#fileBytes };
+    if (this.#dependencies.space.isCrowdedBy(sizes)) this.#deadShare = DEAD_SHARES.crowded;
+    else this.#deadShare = this.#isIdle ? DEAD_SHARES.idle : DEAD_SHARES.busy;
+    // A busy node relocates its values together with its merges (relocation.ts).
+    this.drops.garbageShare = this.#deadShare === DEAD_SHARES.busy ? undefined : this.#deadShare;
   }
 
   /**
@@ -200,7 +228,7 @@ export class Reclaimer {
    * obsolete.
    */
   #endWindow(replaced: number): void {
-    const { clock, logStats, memtables, options, tables } = this.#dependencies;
+    const { clock, logStats, memtables, options } = this.#dependencies;
     const { logBytes, logBytesWritten } = logStats();
     const startMs = clock.monotonicMs();
     const windows = (startMs - this.#window.startMs) / WINDOW_MS;
@@ -210,9 +238,8 @@ export class Reclaimer {
     this.#isIdle = written < IDLE_SHARE * options.tableBytesTarget;
     if (memtables.sealedCount > 0) return;
     const hasStopped = logBytes > WINDOWS_IN_LOG * (1 + this.#spread) * written;
-    const dataBytes = tables.set.bytes + tables.values.bytes;
     const isMuchReplaced =
-      replaced >= REPLACED_SHARE_MIN * dataBytes &&
+      replaced >= REPLACED_SHARE_MIN * this.#fileBytes &&
       replaced >= FREED_SHARE_MIN * options.tableBytesTarget;
     const isDue =
       logBytes + replaced < FLUSHED_SHARE_MIN * options.tableBytesTarget

@@ -16,12 +16,13 @@
 // Cost with uniform overwrites: in a queue of files whose average live fraction is u, the oldest
 // file has the live fraction u', with u = (u' - 1) / ln u'. For u = 0.6, u' is 0.32, so u' / (1 -
 // u'), about half a byte, is moved per byte written. For u = 0.5 the cost is a quarter of a byte,
-// but the files use more space.
+// but the files use more space. An idle or crowded node evacuates sooner (drop-reclaimer.ts).
 
 import type { TableInfo } from '../table-entry.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
 import { sumBytesByFile } from '../values/value-pointer.ts';
 import { bytesOf, type CompactionPlan, planRewrite, valueBytesOf } from './compaction-plan.ts';
+import { DEAD_SHARES } from './reclaim-plan.ts';
 
 /** A value file that tables refer to. */
 export interface ValueFileInfo {
@@ -51,7 +52,7 @@ export interface MovableFile extends ValueFileInfo {
   readonly liveBytes: number;
 }
 
-const GARBAGE_SHARE_MAX = 0.4;
+const GARBAGE_SHARE_MAX = DEAD_SHARES.busy;
 /**
  * Maximum size of the values moved at a time, as a fraction of all data. Moved values occupy space
  * twice until the old files are deleted.
@@ -65,9 +66,10 @@ const ROOM_SHARE = 1 / 8;
 export function hasMuchGarbage(
   tables: readonly TableInfo[],
   files: readonly ValueFileInfo[],
+  shareMax: number = GARBAGE_SHARE_MAX,
 ): boolean {
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
-  return bytes - valueBytesOf(tables) > GARBAGE_SHARE_MAX * bytes;
+  return bytes - valueBytesOf(tables) > shareMax * bytes;
 }
 
 /**

@@ -8,6 +8,7 @@
 // "Can Applications Recover from fsync Failures?", USENIX ATC 2020). It is different if the
 // system refuses the write because the disk is full or read-only, or has no descriptor for the
 // file. Then the batches stay in memory and are retried at the same offset every second.
+// Their writers get an error, unless deleting the ballast (files/ballast.ts) makes room.
 //
 // Invariant: unless the log is poisoned, every sequence that append() returned is durable or in the
 // queue.
@@ -42,6 +43,8 @@ export interface CommitLogDependencies {
   readonly tail: LogTail;
   /** Whether the disk has enough free space to preallocate a segment of `bytes`. */
   readonly hasRoomFor: (bytes: number) => boolean;
+  /** Tries to free space for a batch that did not fit. Returns undefined if there is none. */
+  readonly makeRoom: () => Promise<unknown> | undefined;
 }
 
 /** The end of the log, as recovery found it. */
@@ -107,6 +110,7 @@ export class CommitLog {
   readonly #spareWriters: ByteWriter[] = [];
   readonly #window = new WriteWindow();
   readonly #hasRoomFor: CommitLogDependencies['hasRoomFor'];
+  readonly #makeRoom: CommitLogDependencies['makeRoom'];
   readonly #preallocator: SegmentPreallocator;
   #segment: LogSegment;
   /** Resolves when all earlier segments are closed; never rejects. */
@@ -140,10 +144,11 @@ export class CommitLog {
   readonly #writeAtTickEnd: () => void;
   #retry: Timer | undefined;
 
-  constructor({ host, options, tail, hasRoomFor }: CommitLogDependencies) {
+  constructor({ host, options, tail, hasRoomFor, makeRoom }: CommitLogDependencies) {
     this.#host = host;
     this.#options = options;
     this.#hasRoomFor = hasRoomFor;
+    this.#makeRoom = makeRoom;
     this.#writeAtTickEnd = prepareLastInTick(host.clock, () => this.#writeNext());
     this.#preallocator = new SegmentPreallocator(host, tail.segment.number + 1);
     this.#segment = tail.segment;
@@ -410,6 +415,11 @@ export class CommitLog {
     this.#failedWrites += 1;
     this.#writingBytes = 0;
     const fault = faultOf(error);
+    const freeing = fault === 'full' ? this.#makeRoom() : undefined;
+    if (freeing !== undefined) {
+      void freeing.then(() => this.#writeNext());
+      return;
+    }
     if (fault === 'failing') this.#becomePoisoned(error);
     else this.#retryLater(fault, error);
     this.#endDraining();

@@ -69,7 +69,7 @@ export class DiskSurvey {
     const { engine, map, transfers } = this.#dependencies;
     const node = map.nameOf(map.self);
     const stats = engine.stats();
-    const deadBytes = Math.round(stats.deadBytes);
+    const deadBytes = Math.round(stats.freeableBytes);
     const fileBytes = stats.tableBytes + stats.valueFileBytes;
     const liveBytes = Math.max(0, fileBytes - deadBytes) + stats.memoryBytes;
     const disk = stats.disk && {
