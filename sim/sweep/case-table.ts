@@ -5,6 +5,7 @@ import { COMMANDS, findCommand } from '../../src/server/resp/command-table.ts';
 import { BLOCKING_CASES } from './cases/blocking.ts';
 import { EXCEPTIONS } from './cases/exceptions.ts';
 import { HASH_CASES } from './cases/hashes.ts';
+import { JSON_CASES } from './cases/json.ts';
 import { KEY_CASES } from './cases/keys.ts';
 import { LIST_CASES } from './cases/lists.ts';
 import { NOTIFICATION_CASES } from './cases/notifications.ts';
@@ -23,6 +24,7 @@ export const CASES: readonly SweepCase[] = [
   ...SORTED_SET_CASES,
   ...LIST_CASES,
   ...STREAM_CASES,
+  ...JSON_CASES,
   ...KEY_CASES,
   ...BLOCKING_CASES,
   ...TRANSACTION_CASES,

@@ -37,8 +37,8 @@ for (const type of COLLECTION_TYPES) {
 }
 
 it('the types keep their stored numbers', () => {
-  const types = [0, 1, 2, 3, 4].map((number) => typeOfHead(Buffer.of(HEAD_FORMAT, number)));
-  assert.deepEqual(types, ['hash', 'set', 'zset', 'list', 'stream']);
+  const types = [0, 1, 2, 3, 4, 5].map((number) => typeOfHead(Buffer.of(HEAD_FORMAT, number)));
+  assert.deepEqual(types, ['hash', 'set', 'zset', 'list', 'stream', 'json']);
 });
 
 it('an unknown type is an error in a head, an import and the feed', () => {

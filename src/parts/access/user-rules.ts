@@ -288,13 +288,13 @@ export const CATEGORIES: readonly string[] = [
   'connection',
   'transaction',
   'scripting',
+  'json',
 ];
 
 /** The categories of the additional data types of Redis 8, and of Redis and Valkey modules. */
 const MISSING_CATEGORIES: readonly string[] = [
   'array',
   'vectorset',
-  'json',
   'search',
   'timeseries',
   'bloom',

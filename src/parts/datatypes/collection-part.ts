@@ -9,7 +9,7 @@ import type { Message, ProducerState } from './streams/producers.ts';
 import type { StreamId } from './streams/stream-id.ts';
 
 export type CollectionPart =
-  /** An element of a list or set. */
+  /** An element of a list or set, or the value of a type that is one value. */
   | { readonly kind: 'element'; readonly value: Buffer }
   | {
       readonly kind: 'field';

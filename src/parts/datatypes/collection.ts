@@ -2,7 +2,7 @@
 // changed collection must be saved or discarded. The file of each type gives the trees their
 // meaning.
 
-import { COLLECTION_TRAITS, type CollectionType } from '../../base/data-types.ts';
+import { COLLECTION_TRAITS, type CollectionType, forSingleValues } from '../../base/data-types.ts';
 import {
   decodeHead,
   type Encoding,
@@ -23,6 +23,7 @@ const EMPTY_HEADS: Readonly<Record<CollectionType, Head>> = {
   zset: emptyHead('zset', 'listpack'),
   list: emptyHead('list', 'listpack'),
   stream: emptyHead('stream', 'stream'),
+  ...forSingleValues((type) => emptyHead(type, 'raw')),
 };
 
 export class Collection implements TreePages {

@@ -1,7 +1,7 @@
 // Converts between a collection of any type and its parts (collection-part.ts).
 
 import { badBytes } from '../../base/bytes.ts';
-import { COLLECTION_TRAITS, type CollectionType } from '../../base/data-types.ts';
+import { COLLECTION_TRAITS, type CollectionType, forSingleValues } from '../../base/data-types.ts';
 import type { Collection } from './collection.ts';
 import {
   type CollectionPart,
@@ -16,6 +16,7 @@ import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.
 import { Hash } from './hashes.ts';
 import { List } from './lists.ts';
 import { MemberSet } from './sets.ts';
+import { readSingleValue, writeSingleValue } from './single-value.ts';
 import { SortedSet } from './sorted-sets/sorted-sets.ts';
 import { type ConsumerGroup, createGroup, findGroup, groupsOf } from './streams/consumer-groups.ts';
 import { hasProducers, isPossibleState, Producers } from './streams/producers.ts';
@@ -79,6 +80,13 @@ const CONVERSIONS: Readonly<Record<CollectionType, Conversion>> = {
       for (const part of parts) addToStream(stream, part);
     },
   },
+  ...forSingleValues(() => ({
+    read: readInSlices((collection) => [elementPart(readSingleValue(collection))]),
+    /** The value must be the result of normalizeSingleValue(). */
+    add(collection: Collection, parts: readonly PartOf<'element'>[]) {
+      for (const { value } of parts) writeSingleValue(collection, value);
+    },
+  })),
 };
 
 export function partsOf(collection: Collection): Parts {

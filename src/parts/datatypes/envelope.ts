@@ -94,7 +94,6 @@ export function sizeOfValue({ excerpt, value, isCollection }: Value): number {
   return value.length + pageBytesOfHead(decodeEnvelope(value).head);
 }
 
-/** Returns the type of a key's value, as TYPE names it. */
 export function typeOfValue(live: Value): ValueType {
   if (!live.isCollection || isPagedString(live)) return 'string';
   return typeOfHead(decodeEnvelope(live.value).head);

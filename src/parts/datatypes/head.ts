@@ -28,7 +28,15 @@ import type { Root } from './tree/tree-editor.ts';
 
 export type HeadFormat = 1 | 2;
 /** The index in this list is stored, so new names go to the end. */
-const ENCODINGS = ['listpack', 'intset', 'hashtable', 'skiplist', 'quicklist', 'stream'] as const;
+const ENCODINGS = [
+  'listpack',
+  'intset',
+  'hashtable',
+  'skiplist',
+  'quicklist',
+  'stream',
+  'raw',
+] as const;
 
 /** The name that OBJECT ENCODING returns: the encoding that Redis would have chosen. */
 export type Encoding = (typeof ENCODINGS)[number];

@@ -1,8 +1,9 @@
 // Encodes collections for DUMP, each beginning with its type byte (rdb-types.ts). It chooses the
 // encodings without packed lists, which only streams lack.
 
-import type { CollectionType } from '../../base/data-types.ts';
+import { type CollectionType, forSingleValues } from '../../base/data-types.ts';
 import { type CollectionPart, expiryOf, type PartOf } from '../datatypes/collection-part.ts';
+import { encodeModuleValue } from './module-data.ts';
 import { encodeStream, writtenGenerationOf } from './rdb-stream.ts';
 import { encodeLength, encodeString } from './rdb-string.ts';
 import { WORD_BYTES } from './rdb-types.ts';
@@ -27,6 +28,9 @@ export const COLLECTION_ENCODERS: Readonly<Record<CollectionType, Encoder>> = {
     yield Buffer.of(writtenGenerationOf(parts) === 4 ? STREAM_WITH_PRODUCERS : STREAM);
     yield* encodeStream(parts);
   },
+  ...forSingleValues((type): Encoder => {
+    return ([part]) => encodeModuleValue(type, (part as PartOf<'element'>).value);
+  }),
 };
 
 function* encodeElements(typeByte: number, parts: readonly PartOf<'element'>[]): Pieces {

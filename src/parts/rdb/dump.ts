@@ -9,9 +9,9 @@ import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
 import { COLLECTION_ENCODERS, firstExpiryOf } from './collection-encoders.ts';
 import { Crc64 } from './crc64.ts';
-import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
+import { KEY_METADATA, readModuleType, skipKeyMetadata } from './module-data.ts';
 import { encodeString, readString } from './rdb-string.ts';
-import { findOtherType, STRING_TYPE } from './rdb-types.ts';
+import { findOtherType, STRING_TYPE, type ValueHeader } from './rdb-types.ts';
 import { type Obstacle, ValueInput } from './value-input.ts';
 
 /** The opcode that precedes each function library. */
@@ -102,7 +102,7 @@ export function parseDumpedValue(dump: Buffer, bytesMax: number): Buffer | DumpF
 /** Returns the type of the collection in a dump, or undefined if the dump holds something else. */
 export function collectionTypeOfDump(dump: Buffer): CollectionType | undefined {
   const header = typeOfDump(dump);
-  const other = header && findOtherType(header.type, header.version);
+  const other = header && findOtherType(header);
   return other !== undefined && 'type' in other ? other.type : undefined;
 }
 
@@ -120,7 +120,7 @@ export function* parseDumpedCollection(
   const input = new ByteInput();
   const value = new ValueInput(input, { bytesMax, onPart });
   const reading = (function* (): Reading<DumpFault | Obstacle | undefined> {
-    const other = findOtherType(yield* readType(input), dump.readUInt16LE(end));
+    const other = findOtherType(yield* readHeader(input, dump.readUInt16LE(end)));
     if (other === undefined || !('type' in other)) return 'content';
     yield* other.read(value);
     return input.position < end ? 'content' : value.obstacle;
@@ -152,13 +152,20 @@ export function parseDumpedLibraries(
 }
 
 /**
- * Returns the type byte of the value in a dump, and the RDB version that gives it its meaning. The
- * checksum is not verified, because Redis omits it in some of the payloads that it logs.
+ * Returns the header of the value in a dump. The checksum is not verified, because Redis omits it
+ * in some of the payloads that it logs.
  */
-export function typeOfDump(dump: Buffer): { type: number; version: number } | undefined {
+export function typeOfDump(dump: Buffer): ValueHeader | undefined {
   const end = dump.length - FOOTER_BYTES;
-  const type = end < 0 ? 'content' : parseBytes(dump.subarray(0, end), readType);
-  return type === 'content' ? undefined : { type, version: dump.readUInt16LE(end) };
+  if (end < 0) return undefined;
+  const version = dump.readUInt16LE(end);
+  const header = parseBytes(dump.subarray(0, end), (input) => readHeader(input, version));
+  return header === 'content' ? undefined : header;
+}
+
+function* readHeader(input: ByteInput, version: number): Reading<ValueHeader> {
+  const type = yield* readType(input);
+  return { type, version, moduleType: yield* readModuleType(input, type) };
 }
 
 function* readType(input: ByteInput): Reading<number> {

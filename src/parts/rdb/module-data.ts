@@ -1,18 +1,63 @@
-// Skips the data that modules store in RDB files and DUMP payloads. Every field has a tag, so the
-// data can be skipped without the module that wrote it.
+// The data that modules store in RDB files and DUMP payloads. Every field has a tag, so the data
+// can be skipped without the module that wrote it. A type that is one value has a single string.
 //
+//   value:         7 │ key, only in a file │ module id │ fields
+//   module id:     nine characters of six bits │ version, ten bits
 //   fields:        { tag │ integer, float, double or string }* │ 0
 //   key metadata:  243 │ number of classes │ { class, 4 bytes │ fields }*        (Redis 8.6)
 
 import { badBytes } from '../../base/bytes.ts';
+import {
+  SINGLE_VALUE_TRAITS,
+  SINGLE_VALUE_TYPES,
+  type SingleValueType,
+} from '../../base/data-types.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
-import { readLength, skipString } from './rdb-string.ts';
+import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';
+import type { ValueInput } from './value-input.ts';
 
 /** In Redis' format this opcode precedes the type of a key that has metadata. */
 export const KEY_METADATA = 243;
 
 const TAG = { end: 0, signed: 1, unsigned: 2, float: 3, double: 4, string: 5 } as const;
 const CLASS_BYTES = 4;
+const MODULE_TYPE = 7;
+const NAME_CHARACTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+
+function moduleIdOf(type: SingleValueType): bigint {
+  const { moduleName, moduleVersion } = SINGLE_VALUE_TRAITS[type];
+  let id = 0n;
+  for (const character of moduleName) id = (id << 6n) | BigInt(NAME_CHARACTERS.indexOf(character));
+  return (id << 10n) | BigInt(moduleVersion);
+}
+
+const TYPES_BY_ID = new Map(SINGLE_VALUE_TYPES.map((type) => [moduleIdOf(type), type]));
+
+/**
+ * Reads the module id at the start of a value with this type byte, if it has one. Returns the type
+ * that the id names, or undefined if Kvorum has none.
+ */
+export function* readModuleType(
+  input: ByteInput,
+  typeByte: number,
+): Reading<SingleValueType | undefined> {
+  return typeByte === MODULE_TYPE ? TYPES_BY_ID.get(yield* readLength64(input)) : undefined;
+}
+
+/** Reads the fields of a type that is one value. */
+export function* readModuleValue(input: ValueInput): Reading<void> {
+  if ((yield* readLength(input.bytes)) !== TAG.string) throw badBytes('a module value is missing');
+  input.emit({ kind: 'element', value: yield* input.string() });
+  if ((yield* readLength(input.bytes)) !== TAG.end) throw badBytes('a module value does not end');
+}
+
+export function* encodeModuleValue(type: SingleValueType, value: Buffer): Generator<Buffer, void> {
+  yield Buffer.of(MODULE_TYPE);
+  yield encodeLength(moduleIdOf(type));
+  yield encodeLength(TAG.string);
+  yield* encodeString(value);
+  yield encodeLength(TAG.end);
+}
 
 /** Skips the fields of a module and returns whether any of them was a string. */
 export function* skipModuleFields(input: ByteInput): Reading<boolean> {

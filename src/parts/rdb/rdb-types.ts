@@ -3,11 +3,11 @@
 // types up to 21; from 22 on, the same number means different things.
 
 import { badBytes } from '../../base/bytes.ts';
-import type { CollectionType } from '../../base/data-types.ts';
+import type { CollectionType, SingleValueType } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
 import { fieldPart } from '../datatypes/collection-part.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
-import { skipModuleFields } from './module-data.ts';
+import { readModuleValue, skipModuleFields } from './module-data.ts';
 import {
   decodeIntset,
   decodeListpack,
@@ -131,8 +131,18 @@ const VALKEY_TYPES: TypeTable = {
   22: { type: 'hash', read: counted(readFieldBeforeExpiry) },
 };
 
+/** What precedes the content of a value. */
+export interface ValueHeader {
+  readonly type: number;
+  /** The RDB version, which gives the type byte its meaning. */
+  readonly version: number;
+  /** The result of readModuleType(). */
+  readonly moduleType?: SingleValueType | undefined;
+}
+
 /** Looks up a non-string value type. Returns undefined for a type that no known server writes. */
-export function findOtherType(type: number, version: number): OtherType | undefined {
+export function findOtherType({ type, version, moduleType }: ValueHeader): OtherType | undefined {
+  if (moduleType !== undefined) return { type: moduleType, read: readModuleValue };
   return (version >= VALKEY_VERSION_MIN ? VALKEY_TYPES : REDIS_TYPES)[type];
 }
 
@@ -206,8 +216,8 @@ function emitMember(input: ValueInput, member: Buffer, score: number): void {
   input.emit({ kind: 'member', member, score });
 }
 
+/** The module id has been read. */
 function* skipModuleValue(input: ByteInput): Reading<void> {
-  yield* readLength(input);
   yield* skipModuleFields(input);
 }
 

@@ -132,6 +132,7 @@ export interface Environment {
     /** The source code of the function libraries. */
     readonly libraries: readonly string[];
     readonly limits: AccessStatistics;
+    readonly servers: { hasRelease(release: number): boolean };
     /** Returns cluster time in milliseconds since 1970. */
     wallMs(): number;
   };

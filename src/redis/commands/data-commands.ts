@@ -4,6 +4,7 @@ import type { Command } from './command.ts';
 import { EXPIRY_COMMANDS } from './expiry.ts';
 import { FIELD_EXPIRY_COMMANDS } from './field-expiry.ts';
 import { HASH_COMMANDS } from './hashes.ts';
+import { JSON_COMMANDS } from './json/json-commands.ts';
 import { KEY_COMMANDS } from './keys/keys.ts';
 import { OBJECT_COMMANDS } from './keys/object.ts';
 import { SORT_COMMANDS } from './keys/sort.ts';
@@ -55,6 +56,7 @@ export const DATA_COMMANDS: readonly Command[] = [
   ...GROUP_COMMANDS,
   ...PENDING_COMMANDS,
   ...STREAM_INFO,
+  ...JSON_COMMANDS,
   ...HYPERLOGLOG_COMMANDS,
   ...GEO_COMMANDS,
   ...SORT_COMMANDS,

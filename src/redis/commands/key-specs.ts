@@ -17,10 +17,10 @@ export function twoKeys(first: string, second: string): KeySpec {
 }
 
 /**
- * Returns the key specification of a command in which every argument (or with `step` 2 every other
- * argument) is a key.
+ * Returns the key specification of a command in which every argument is a key, or the first of
+ * every `step` arguments.
  */
-export function allKeys(access: string, step: 1 | 2 = 1): KeySpec {
+export function allKeys(access: string, step = 1): KeySpec {
   return { first: 1, last: -1, step, access: splitWords(access) };
 }
 

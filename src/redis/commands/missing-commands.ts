@@ -57,8 +57,8 @@ const HINTS: ReadonlyMap<string, string> = new Map(
 /** All commands named in this file. A test compares them with those of real servers. */
 export const MISSING_COMMANDS: ReadonlySet<string> = new Set(HINTS.keys());
 
-/** Matches module commands: JSON, search, Bloom and cuckoo filters, sketches and time series. */
-const MODULE_COMMAND = /^(json|ft|bf|cf|cms|topk|tdigest|ts)\./i;
+/** Matches module commands: search, Bloom and cuckoo filters, sketches and time series. */
+const MODULE_COMMAND = /^(ft|bf|cf|cms|topk|tdigest|ts)\./i;
 
 /**
  * Returns the hint for the error of a missing command, or of a subcommand like `module|load`. Empty

@@ -116,6 +116,9 @@ interface SpecialTraits {
   /** Set if its simplest calls bypass the handler. resp-parser.ts must recognize these calls. */
   readonly fastPath: FastPath | undefined;
 
+  /** It is refused until all members of the cluster run this release (release-gate.ts). */
+  readonly release: number | undefined;
+
   // Size (command-size.ts)
   /** Maximum number of arguments, not counting the name. */
   readonly argumentsMax: number;
@@ -210,6 +213,7 @@ export function completeTraits(row: RowTraits): Traits {
     inTransaction: row.inTransaction,
     inScript: row.inScript,
     fastPath: row.fastPath,
+    release: row.release,
     argumentsMax: row.argumentsMax ?? DEFAULT_ARGUMENTS_MAX,
     carriesData: row.carriesData ?? false,
     instantRead: row.instantRead,

@@ -5,7 +5,7 @@
 // is queued.
 
 import { asciiLowerCase } from '../../base/byte-text.ts';
-import type { CollectionType } from '../../base/data-types.ts';
+import type { ElementsType } from '../../base/data-types.ts';
 import { isScript, mayWrite } from '../commands/command-keys.ts';
 import type { CommandSpec } from '../commands/command-spec.ts';
 import { replyOfThrown } from '../commands/replies/error-replies.ts';
@@ -38,7 +38,7 @@ const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
   list: ['@list'],
   stream: ['@stream'],
   hll: ['@hyperloglog'],
-} satisfies Record<CollectionType | 'hll', unknown>;
+} satisfies Record<ElementsType | 'hll', unknown>;
 
 /** The rule for each value of the trait `inTransaction`; undefined if it has no local place. */
 const RULES: Readonly<Record<InTransaction, Place | undefined>> = {

@@ -1,6 +1,6 @@
 // The items of a collection in a JSON file. Numbers that may need 64 bits are written as text.
 
-import type { CollectionType } from '../../base/data-types.ts';
+import { type CollectionType, forSingleValues } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
 import {
   type CollectionPart,
@@ -31,6 +31,7 @@ export const ITEM_FORMATS: Readonly<Record<CollectionType, ItemFormat>> = {
     example: '[{"kind":"entry","id":"1-0","fields":["field","value"]}]',
     parse: parseStreamItem,
   },
+  ...forSingleValues(() => ({ example: '["the whole value as text"]', parse: parseElement })),
 };
 
 type FieldType = 'bytes' | 'list' | 'id' | 'integer' | 'number';

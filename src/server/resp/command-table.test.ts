@@ -82,7 +82,7 @@ it('COMMAND INFO of every command is as in redis-server 7.0.15', NEEDS, async (t
   const redis = await TestRedisServer.start();
   try {
     const names = every(COMMANDS)
-      .filter(({ docs }) => docs.since <= '7.0.0')
+      .filter(({ docs }) => docs.since <= '7.0.0' && docs.group !== 'json')
       .map(({ name }) => name)
       .filter((name) => ![...NEWER, ...EXTENDED].includes(name) && !name.startsWith('kv.'))
       // redis-server has SENTINEL only when it runs as a sentinel.

@@ -15,7 +15,7 @@ import { RespParser } from './protocol/resp-parser.ts';
 const CALLABLE = COMMANDS.flatMap((command) => [command, ...(command.subcommands ?? [])]).filter(
   ({ run }) => run !== undefined,
 );
-const COLLECTION_CATEGORY = /^@(hash|set|sortedset|list|stream|geo|hyperloglog)$/;
+const COLLECTION_CATEGORY = /^@(hash|set|sortedset|list|stream|geo|hyperloglog|json)$/;
 
 interface Rule {
   readonly title: string;

@@ -245,8 +245,8 @@ describe('RespServer replies', () => {
     ],
     [
       'a command of a module',
-      'JSON.GET a\r\n',
-      "-ERR unknown command 'JSON.GET', with args beginning with: 'a' " +
+      'TS.GET a\r\n',
+      "-ERR unknown command 'TS.GET', with args beginning with: 'a' " +
         '(Kvorum has no modules: they are out of scope; ' +
         'see docs/reference/redis-exceptions.md)\r\n',
     ],

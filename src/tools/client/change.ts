@@ -1,6 +1,11 @@
 // The events of the change feed as an application sees them, and their decoding from JSON lines.
 
-import { type CollectionType, parseCollectionType } from '../../base/data-types.ts';
+import {
+  type CollectionType,
+  forSingleValues,
+  parseCollectionType,
+  type SingleValueType,
+} from '../../base/data-types.ts';
 import type { KvorumError } from '../../base/errors.ts';
 import type { Bytes, CancelSignal } from './kv-reply.ts';
 import type { Key } from './request-options.ts';
@@ -44,7 +49,9 @@ type AnyCollectionChange =
   | CollectionChange<'set', Bytes>
   | CollectionChange<'zset', { member: Bytes; score: number }>
   /** The entries, without consumer groups. In `fields`, names and values alternate. */
-  | CollectionChange<'stream', { id: string; fields: Bytes[] }>;
+  | CollectionChange<'stream', { id: string; fields: Bytes[] }>
+  /** The only item is the whole value, such as the text of a JSON document. */
+  | CollectionChange<SingleValueType, Bytes>;
 
 export type Change =
   /** Discard the copy and the stored cursor. All existing keys follow. */
@@ -109,6 +116,7 @@ const ITEM_DECODERS: ItemDecoders = {
     (items as { kind: string; id: string; fields: JsonBytes[] }[])
       .filter(({ kind }) => kind === 'entry')
       .map(({ id, fields }) => ({ id, fields: fields.map(decodeBytes) })),
+  ...forSingleValues(() => (items: unknown) => (items as JsonBytes[]).map(decodeBytes)),
 };
 
 function decodeBytes(json: JsonBytes): Buffer {

@@ -26,4 +26,5 @@ export const SAMPLE_PARTS: Readonly<Record<CollectionType, readonly CollectionPa
     { kind: 'consumer', group: TEXT, consumer: BINARY, seenAt: 1_000 },
     { kind: 'pending', group: TEXT, consumer: BINARY, id: 1n, deliveredAt: 1_000, deliveries: 4 },
   ],
+  json: [elementPart(Buffer.from('{"2":9007199254740993,"1":[1.0,"é\\n",null]}'))],
 };

@@ -1,17 +1,24 @@
 // DUMP and RESTORE, which need the leader only for collections. transfer.ts has their rows.
 
 import { badBytes } from '../../../base/bytes.ts';
-import type { CollectionType } from '../../../base/data-types.ts';
+import {
+  type CollectionType,
+  isSingleValueType,
+  SINGLE_VALUE_TRAITS,
+} from '../../../base/data-types.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { LiveValue, Receipt } from '../../../dynamo/protocol/request.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
 import {
   type CollectionPart,
+  elementPart,
   isLivePart,
+  type PartOf,
   partBytes,
 } from '../../../parts/datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../../parts/datatypes/content.ts';
+import { normalizeSingleValue } from '../../../parts/datatypes/single-value.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../../parts/datatypes/steps.ts';
 import {
   collectionTypeOfDump,
@@ -22,6 +29,7 @@ import {
 } from '../../../parts/rdb/dump.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
+import { checkRelease } from '../access/release-gate.ts';
 import { type Call, withCommand } from '../call.ts';
 import {
   isFailedWrite,
@@ -84,6 +92,11 @@ function* restoreCollection(
   if (bytes > valueBytesMax || fault === 'long element') return tooLarge(valueBytesMax);
   if (fault === 'seal') return BAD_CHECKSUM;
   if (fault !== undefined || bytes === 0) return BAD_FORMAT;
+  if (isSingleValueType(type)) {
+    const value = yield* normalizeSingleValue(type, (parts[0] as PartOf<'element'>).value);
+    if (value === undefined) return BAD_FORMAT;
+    parts[0] = elementPart(value);
+  }
   if (parts.length === 0 || (expiresAt !== 0 && expiresAt <= keys.nowMs)) {
     if (keys.delete(key)) keys.publish('del', key);
     return OK;
@@ -160,6 +173,8 @@ export async function restore(call: Call): Promise<Reply> {
   const originMs = options.isAbsolute ? environment.timeLeadMs : call.keys.nowMs();
   const expiresAt = ms === 0 ? 0 : Math.min(originMs + ms, Number.MAX_SAFE_INTEGER);
   const type = collectionTypeOfDump(payload);
+  const tooEarly = isSingleValueType(type) && checkRelease(call, SINGLE_VALUE_TRAITS[type].release);
+  if (tooEarly) return tooEarly;
   if (type !== undefined) {
     return onLeader((_, leaderKeys) =>
       restoreCollection(call, leaderKeys, { type, replaces, expiresAt }),

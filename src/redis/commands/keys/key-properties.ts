@@ -1,6 +1,7 @@
 // The commands that return one property of one key. Their handlers and the fast path of a
 // connection both take the replies from this table.
 
+import { redisNameOf } from '../../../base/data-types.ts';
 import type { GetOutcome, LiveValue } from '../../../dynamo/protocol/request.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { KeyAccess, readErrorReply, WITHOUT_BYTES } from '../access/key-access.ts';
@@ -49,7 +50,8 @@ export const KEY_PROPERTIES = {
   exists: { missing: 0, of: () => 1 },
   type: {
     missing: simple('none'),
-    of: (found) => (found.isCollection ? simple(typeOfValue(found as LiveValue)) : STRING_TYPE),
+    of: (found) =>
+      found.isCollection ? simple(redisNameOf(typeOfValue(found as LiveValue))) : STRING_TYPE,
   },
   strlen: { missing: 0, needsString: true, of: ({ excerpt, value }) => (excerpt ?? value).length },
   ttl: expiryProperty(1000, 'now'),

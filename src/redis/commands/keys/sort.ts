@@ -1,7 +1,7 @@
 // SORT and SORT_RO. Text is compared byte by byte, as Redis does in the C locale.
 
 import { assert } from '../../../base/assert.ts';
-import type { CollectionType } from '../../../base/data-types.ts';
+import { type CollectionType, forSingleValues } from '../../../base/data-types.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
 import { checkHeld, checkHeldBytes } from '../../../parts/datatypes/command-memory.ts';
@@ -231,6 +231,7 @@ const SLICERS: Readonly<Record<CollectionType, Slicer | undefined>> = {
   zset: (source, start, end) => new SortedSet(source).slice(start, end).map(memberOf),
   list: (source, start, end) => new List(source, DEFAULT_ENCODING_LIMITS).range(start, end - 1),
   stream: undefined,
+  ...forSingleValues(() => undefined),
 };
 
 function sliceOf(source: Collection, start: number, end: number): Buffer[] {

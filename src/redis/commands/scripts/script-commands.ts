@@ -6,6 +6,7 @@ import { formatErrorWithFix } from '../../../base/errors.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { checkRelease } from '../access/release-gate.ts';
 import {
   type Call,
   declineUnlessMayWait,
@@ -191,7 +192,7 @@ export class ScriptCommands {
       if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
       if (mayWrite) this.#transaction.journal.addScriptKey(key);
     }
-    return checkKeyAndValueSizes(call, keys);
+    return checkRelease(call) ?? checkKeyAndValueSizes(call, keys);
   }
 
   #countMessage(words: readonly Buffer[]): void {

@@ -1,7 +1,7 @@
 // Describes each type of collection for the editor: how to read it page by page, and the commands
 // that add, change and remove an element. No command reads a whole collection.
 
-import type { CollectionType } from '../../../base/data-types.ts';
+import type { ElementsType } from '../../../base/data-types.ts';
 import type { Command } from '../api/redis.ts';
 import { itemsOf, pairsOf, type Reply, textOf } from '../text/replies.ts';
 import { patternOfSearch } from '../text/value-text.ts';
@@ -234,7 +234,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
     },
     remove: { right: 'xdel', commands: (key, id) => [['XDEL', key, id]] },
   },
-} satisfies Record<CollectionType, CollectionView>;
+} satisfies Record<ElementsType, CollectionView>;
 
 export function elementFields(fields: readonly FormField[]): Child {
   return fields.map(({ name, kind, initial: defaultValue, hint }) => {

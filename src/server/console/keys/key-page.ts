@@ -22,6 +22,7 @@ import { icon } from '../ui/icons.ts';
 import { a, button, type Child, code, div, h2, p, section, span, use } from '../ui/tags.ts';
 import { CollectionEditor, type OpenKey } from './collection-editor.ts';
 import { COLLECTIONS } from './collection-types.ts';
+import { DocumentEditor } from './document-editor.ts';
 import { openExpiryDialog } from './expiry.ts';
 import { type KeySummary, loadSummaries, typeBadge } from './key-summary.ts';
 import { Replicas } from './replica-table.ts';
@@ -89,6 +90,7 @@ export function KeyPage({
   const collection = COLLECTIONS[type ?? ''];
   let editor: Child;
   if (type === 'stream') editor = use(StreamEditor, open);
+  else if (type === 'json') editor = use(DocumentEditor, open);
   else if (collection !== undefined)
     editor = use(CollectionEditor, { ...open, type: collection, key: type });
   else if (exists && type !== 'string')

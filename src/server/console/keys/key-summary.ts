@@ -1,6 +1,6 @@
 // The type, size and expiry of keys, and how they are shown.
 
-import type { ValueType } from '../../../base/data-types.ts';
+import { typeOfRedisName, type ValueType } from '../../../base/data-types.ts';
 import { bytesOfKey, type KeyName } from '../api/key-access.ts';
 import { clusterMs } from '../api/node-api.ts';
 import { type Command, runPipeline } from '../api/redis.ts';
@@ -14,11 +14,12 @@ export const TYPE_NAMES: Readonly<Record<string, string>> = {
   set: 'Set',
   zset: 'Sorted set',
   stream: 'Stream',
+  json: 'JSON',
 } satisfies Record<ValueType, string>;
 
 /** A field is undefined if the user may not run the command that reports it. */
 export interface KeySummary {
-  /** As TYPE reports it; `none` if the key does not exist. */
+  /** `none` if the key does not exist. */
   readonly type: string | undefined;
   readonly bytes: number | undefined;
   /** In Unix milliseconds; null if the key does not expire. */
@@ -46,7 +47,7 @@ export async function loadSummaries(
       return typeof reply === 'bigint' ? Number(reply) : undefined;
     });
     const expiresAt = ttlMs === undefined ? undefined : ttlMs < 0 ? null : clusterMs() + ttlMs;
-    return { type: textOf(replyTo('type')) || undefined, bytes, expiresAt };
+    return { type: typeOfRedisName(textOf(replyTo('type'))) || undefined, bytes, expiresAt };
   });
 }
 

@@ -10,12 +10,18 @@ import { dropdown, field } from '../ui/components.ts';
 import { dialog } from '../ui/dialog.ts';
 import type { FormValues } from '../ui/hooks.ts';
 import { type Child, div, input, textarea } from '../ui/tags.ts';
-import { COLLECTIONS, elementFields } from './collection-types.ts';
+import { COLLECTIONS, type CollectionView, elementFields } from './collection-types.ts';
+import { NEW_DOCUMENT } from './document-editor.ts';
 import { expiryFields, ttlOfForm } from './expiry.ts';
 import { TYPE_NAMES } from './key-summary.ts';
 
+/** Returns how a key of the type gets its first content; undefined for a string. */
+function additionOf(type: string): CollectionView['add'] | undefined {
+  return type === 'json' ? NEW_DOCUMENT : COLLECTIONS[type]?.add;
+}
+
 export function creatableTypes(may: (command: string) => boolean): string[] {
-  return Object.keys(TYPE_NAMES).filter((type) => may(COLLECTIONS[type]?.add.right ?? 'kv.put'));
+  return Object.keys(TYPE_NAMES).filter((type) => may(additionOf(type)?.right ?? 'kv.put'));
 }
 
 interface NewKeyProps {
@@ -27,7 +33,7 @@ export function NewKeyDialog({ keyspace, onCreated }: NewKeyProps): Child {
   const { may, keyPatterns } = useUser();
   const types = creatableTypes(may);
   const [type, setType] = useState(types[0] ?? 'string');
-  const collection = COLLECTIONS[type];
+  const addition = additionOf(type);
   const submit = async (values: FormValues) => {
     const name: KeyName = { key: values('key'), encoding: 'utf8' };
     const key = bytesOfText(name.key);
@@ -35,7 +41,7 @@ export function NewKeyDialog({ keyspace, onCreated }: NewKeyProps): Child {
     if (may('exists') && (await runCommand(['EXISTS', key], { keyspace, isRead: true })) !== 0n) {
       throw new NodeError(409, 'This key already exists', 'Choose another name, or open the key.');
     }
-    if (collection === undefined) {
+    if (addition === undefined) {
       await saveKey(
         keyspace,
         encodeKeyName(name),
@@ -44,7 +50,7 @@ export function NewKeyDialog({ keyspace, onCreated }: NewKeyProps): Child {
       );
     } else {
       const expiry: Command[] = ttlMs === undefined ? [] : [['PEXPIRE', key, ttlMs]];
-      const commands = [collection.add.command(key, values), ...expiry];
+      const commands = [addition.command(key, values), ...expiry];
       await (may('exec') ? runAtomically : runCommands)(commands, { keyspace });
     }
     onCreated(name);
@@ -67,8 +73,8 @@ export function NewKeyDialog({ keyspace, onCreated }: NewKeyProps): Child {
       ),
       div(
         { class: 'stack', key: type },
-        collection
-          ? elementFields(collection.add.fields)
+        addition
+          ? elementFields(addition.fields)
           : field('Value', textarea({ name: 'value', rows: 5, spellcheck: false })),
       ),
       may('pexpire') && expiryFields(),

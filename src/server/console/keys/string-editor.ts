@@ -108,7 +108,7 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
     setView(view);
     setEdit({ text, view });
   });
-  const isColored = view === 'JSON' && shown.length <= COLORED_CHARACTERS_MAX;
+  const isReadOnly = !mayWrite || view === 'Bytes' || obstacle !== undefined;
   const notes = [
     formatSize(isWhole ? bytes.length : value.size),
     (mayWrite || !isWhole) && obstacle,
@@ -125,19 +125,7 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
       ),
       small(notes.filter(Boolean).join(' · ')),
     ),
-    div(
-      { class: `editor ${view.toLowerCase()} ${isColored ? 'colored' : ''}` },
-      div(
-        pre({ 'aria-hidden': true }, isColored ? colorJson(shown) : shown, '\n'),
-        textarea({
-          value: shown,
-          onInput,
-          readOnly: !mayWrite || view === 'Bytes' || obstacle !== undefined,
-          spellcheck: false,
-          'aria-label': 'Value',
-        }),
-      ),
-    ),
+    renderTextArea(shown, view, isReadOnly ? undefined : onInput),
     renderError(task.error),
     toolbar(
       mayWrite &&
@@ -184,6 +172,28 @@ function computeState(value: LoadedValue, edit: Edit | undefined, chosenView: Vi
   else if (lineEnd === undefined) obstacle = 'mixed line endings cannot be edited here';
   else if (view === 'JSON' && !isReversible) obstacle = 'indented for reading; edit it as Text';
   return { text, bytes, view, views, shown, isWhole, obstacle, isInvalidJson };
+}
+
+/** Renders the text of a value. Without `onInput` it cannot be changed. */
+export function renderTextArea(
+  text: string,
+  view: View,
+  onInput: ReturnType<typeof onText> | undefined,
+): Child {
+  const isColored = view === 'JSON' && text.length <= COLORED_CHARACTERS_MAX;
+  return div(
+    { class: `editor ${view.toLowerCase()} ${isColored ? 'colored' : ''}` },
+    div(
+      pre({ 'aria-hidden': true }, isColored ? colorJson(text) : text, '\n'),
+      textarea({
+        value: text,
+        onInput,
+        readOnly: onInput === undefined,
+        spellcheck: false,
+        'aria-label': 'Value',
+      }),
+    ),
+  );
 }
 
 function colorJson(text: string): Child {

@@ -8,7 +8,7 @@
 
 import { randomInt } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
-import { COLLECTION_TYPES } from '../../../base/data-types.ts';
+import { COLLECTION_TYPES, redisNameOf, type ValueType } from '../../../base/data-types.ts';
 import { hasCode } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
@@ -80,7 +80,10 @@ const NO_VALUES_REFUSED = error('ERR NOVALUES option can only be used in HSCAN')
 const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';
 
-const TYPES: readonly string[] = ['string', ...COLLECTION_TYPES];
+/** The types by the lower-case names that TYPE gives them. */
+const TYPES: ReadonlyMap<string, ValueType> = new Map(
+  (['string', ...COLLECTION_TYPES] as const).map((type) => [redisNameOf(type).toLowerCase(), type]),
+);
 
 /** Default page size, the same as in Redis. */
 const COUNT_DEFAULT = 10;
@@ -110,14 +113,15 @@ export const SCAN_COMMANDS = [
         if (cursor === undefined) return error('ERR invalid cursor');
         const options = parseScanOptions(call.args.slice(2));
         if ('refused' in options) return options.refused;
-        const { pattern, type } = options;
-        if (type !== undefined && !TYPES.includes(type)) return ['0', []];
+        const { pattern } = options;
+        const type = options.type === undefined ? undefined : TYPES.get(options.type);
+        if (options.type !== undefined && type === undefined) return ['0', []];
         const select = keySelector(call, pattern);
         const only = pattern && onlySlotOf(pattern);
         const position = await resolveCursor(call, cursor);
         if (position === undefined || position.slot > (only ?? SLOT_COUNT)) return ['0', []];
         const from = only !== undefined && position.slot < only ? startOfSlot(only) : position;
-        const page = await pageOf(call, { ...options, from, lastSlot: only });
+        const page = await pageOf(call, { ...options, type, from, lastSlot: only });
         if (page.kind === 'no-answer') return readFailedReply(page);
         const matching = { ...page, keys: await select(page.keys) };
         const keys = type === undefined ? matching.keys : await keysOfType(call, matching, type);

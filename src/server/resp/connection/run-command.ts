@@ -6,6 +6,7 @@
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { checkRelease } from '../../../redis/commands/access/release-gate.ts';
 import {
   addsData,
   commonSlot,
@@ -113,7 +114,7 @@ function replyWithoutRunning(
   record: ClientCommand | undefined,
 ): Reply | undefined {
   const { command, session } = call;
-  const denied = checkPermission(call);
+  const denied = checkPermission(call) ?? checkRelease(call);
   if (denied !== undefined) {
     recordRejection(session);
     return denied;

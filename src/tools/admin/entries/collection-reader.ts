@@ -2,7 +2,13 @@
 // is used whenever the collection is small enough and the server allows it. Otherwise the
 // collection is read in pages, and changes that other clients make meanwhile may be seen in part.
 
-import type { CollectionType } from '../../../base/data-types.ts';
+import {
+  type CollectionType,
+  forSingleValues,
+  isSingleValueType,
+  SINGLE_VALUE_TRAITS,
+  type SingleValueType,
+} from '../../../base/data-types.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import {
   BATCH_LIMITS,
@@ -108,7 +114,7 @@ export class CollectionReader {
       const result = await this.#budget.during(size, () => this.#readDump(onParts));
       if (result !== 'unreadable') return result?.misfit;
     }
-    this.isPaged = true;
+    this.isPaged = !isSingleValueType(this.#type);
     return await this.#budget.during(BATCH_LIMITS.bytes, () => this.#readPages(onParts));
   }
 
@@ -132,6 +138,7 @@ export class CollectionReader {
       zset: () => this.#scanPages('ZSCAN', (items) => toPairs(items).map(toMember)),
       list: () => this.#listPages(),
       stream: () => this.#streamPages(),
+      ...forSingleValues((type) => () => this.#singleValuePages(type)),
     };
     for await (const parts of readers[this.#type]()) {
       if (parts.length === 0) continue;
@@ -144,6 +151,11 @@ export class CollectionReader {
       for (const batch of batchesOf(parts, BATCH_LIMITS)) await onParts(batch);
     }
     return undefined;
+  }
+
+  async *#singleValuePages(type: SingleValueType): Pages {
+    const value = await this.#send(SINGLE_VALUE_TRAITS[type].readCommand, this.#key);
+    if (Buffer.isBuffer(value)) yield [elementPart(value)];
   }
 
   async *#listPages(): Pages {

@@ -1,11 +1,21 @@
 // Writes collections into the staging area and reads them back, part by part.
 
-import type { CollectionType } from '../../../base/data-types.ts';
+import { badBytes } from '../../../base/bytes.ts';
+import {
+  type CollectionType,
+  isSingleValueType,
+  type SingleValueType,
+} from '../../../base/data-types.ts';
 import type { StoredPages } from '../../../dynamo/protocol/execution.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
-import type { CollectionPart } from '../../../parts/datatypes/collection-part.ts';
+import {
+  type CollectionPart,
+  elementPart,
+  type PartOf,
+} from '../../../parts/datatypes/collection-part.ts';
 import { CollectionBuilder, partsOf } from '../../../parts/datatypes/content.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
+import { normalizeSingleValue } from '../../../parts/datatypes/single-value.ts';
 import { finish } from '../../../parts/datatypes/steps.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../../parts/rdb/dump.ts';
 import { ARGUMENT_BYTES_MAX, OBSTACLES, type StagedCollection } from './entry.ts';
@@ -21,6 +31,8 @@ export class StagingBuilder {
   readonly #pages: StoredPages;
   readonly #collection: Collection;
   readonly #builder: CollectionBuilder;
+  #hasSingleValue = false;
+  #misfit: Misfit | undefined;
 
   constructor(staging: StagingArea, type: CollectionType) {
     this.#pages = staging.pagesOf(NO_PAGES);
@@ -32,7 +44,18 @@ export class StagingBuilder {
 
   /** A repeated field or member replaces the earlier one. Throws BAD_BYTES. */
   add(part: CollectionPart): void {
-    this.#builder.add(part);
+    const { type } = this.#collection;
+    if (isSingleValueType(type)) this.#addSingleValue(type, part as PartOf<'element'>);
+    else this.#builder.add(part);
+  }
+
+  #addSingleValue(type: SingleValueType, part: PartOf<'element'>): void {
+    if (this.#hasSingleValue) throw badBytes(`a key of the type ${type} has only one item`);
+    this.#hasSingleValue = true;
+    const value = finish(normalizeSingleValue(type, part.value));
+    if (value === undefined)
+      this.#misfit = { misfit: `${type} value that is invalid or beyond a limit` };
+    else this.#builder.add(elementPart(value));
   }
 
   addAll(parts: readonly CollectionPart[]): void {
@@ -40,7 +63,8 @@ export class StagingBuilder {
   }
 
   /** Returns undefined if the collection is empty. */
-  finish(): StagedValue | undefined {
+  finish(): StagedValue | Misfit | undefined {
+    if (this.#misfit !== undefined) return this.#misfit;
     const collection = this.#collection;
     this.#builder.finish();
     if (collection.isEmpty) return undefined;

@@ -1,7 +1,7 @@
 // Reads all entries of a cluster key by key, for an export that has no snapshot. Each worker has
 // its own slot range and client, so that some workers list keys while others read values.
 
-import { parseCollectionType } from '../../../base/data-types.ts';
+import { parseCollectionType, typeOfRedisName } from '../../../base/data-types.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import { PieceSequence } from '../../../server/export-format/entries.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
@@ -106,7 +106,7 @@ async function readCollection(worker: Worker, key: Buffer) {
   };
   const [name, time] = await Promise.all([send('TYPE', key), send('PEXPIRETIME', key)]);
   if (name === 'string' || name === 'none') return false;
-  const type = parseCollectionType(name);
+  const type = parseCollectionType(typeOfRedisName(name));
   const pieces = new PieceSequence({ keyspace, key, type, expiresAt: Math.max(0, Number(time)) });
   try {
     const reader = new CollectionReader({ send, key, type, budget });

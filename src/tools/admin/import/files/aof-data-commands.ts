@@ -25,7 +25,7 @@ import { applyWrite, certainValue } from './replayed-writes.ts';
 const COMMANDS = new CommandIndex(DATA_COMMANDS);
 const UNKNOWN_OPTION = 'collection that was changed with an unknown option';
 /** Matches commands of modules that write the key in their first argument, and never a string. */
-const MODULE_COMMAND = /^(json|bf|cf|cms|topk|tdigest|ts)\./;
+const MODULE_COMMAND = /^(bf|cf|cms|topk|tdigest|ts)\./;
 /** Options of XADD in Redis 8 that do not change the entries, with the number of their operands. */
 const IGNORED_OPTIONS = new Map([
   ['keepref', 0],
@@ -54,7 +54,7 @@ const NEWER_COMMANDS = new Map<string, Handler>([
 /** Returns undefined for a command that writes no key, or is unknown. */
 export function findDataHandler({ name, words }: LoggedCommand): Handler | undefined {
   if (NEWER_COMMANDS.has(name)) return NEWER_COMMANDS.get(name);
-  if (MODULE_COMMAND.test(name)) return marking(MODULE_VALUE, /\.(del|forget)$/.test(name));
+  if (MODULE_COMMAND.test(name)) return marking(MODULE_VALUE, name.endsWith('.del'));
   const found = COMMANDS.find(words);
   if (found.kind !== 'command' || !mayWrite(found.command)) return undefined;
   return (command, keys) => {

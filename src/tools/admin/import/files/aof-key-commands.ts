@@ -61,7 +61,7 @@ function restore(command: LoggedCommand, keys: ReplayedKeys): void {
   const header = typeOfDump(dump);
   if (header === undefined) throw command.malformed();
   if (header.type !== STRING_TYPE) {
-    const other = findOtherType(header.type, header.version) ?? {
+    const other = findOtherType(header) ?? {
       unsupported: 'value of another type',
     };
     const value = 'type' in other ? stageDump(keys.staging, dump) : { misfit: other.unsupported };

@@ -11,6 +11,7 @@ import { KvorumError } from '../../../../base/errors.ts';
 import type { ByteInput, Reading } from '../../../../parts/rdb/byte-input.ts';
 import {
   KEY_METADATA,
+  readModuleType,
   skipKeyMetadata,
   skipModuleFields,
 } from '../../../../parts/rdb/module-data.ts';
@@ -107,11 +108,14 @@ class RdbReader {
 
   *#readKey(type: number): Reading<void> {
     const input = this.#input;
-    const other = findOtherType(type, this.#version);
-    if (other === undefined && type !== STRING_TYPE) throw this.#unknown(`value type ${type}`);
+    const version = this.#version;
+    if (type !== STRING_TYPE && findOtherType({ type, version }) === undefined) {
+      throw this.#unknown(`value type ${type}`);
+    }
     const keyspace = this.#keyspace;
     const expiresAt = this.#expiresAt;
     const key = (yield* readString(input, VALUE_BYTES_MAX)) ?? placeholderKey(input.position);
+    const other = findOtherType({ type, version, moduleType: yield* readModuleType(input, type) });
     const value = yield* other === undefined ? this.#readString() : this.#readOther(other);
     if (Buffer.isBuffer(value))
       this.#content.add({ keyspace, key, values: [{ value, expiresAt }] });

@@ -4,7 +4,11 @@
 // A key that moves from a primary that is scanned later to one that was scanned earlier escapes
 // both scans. So a cluster whose slots moved is scanned again, for the keys that are still missing.
 
-import { type CollectionType, isCollectionType } from '../../../../base/data-types.ts';
+import {
+  type CollectionType,
+  isCollectionType,
+  typeOfRedisName,
+} from '../../../../base/data-types.ts';
 import { badOption } from '../../../../base/errors.ts';
 import type { Address } from '../../../../base/ids.ts';
 import { MODULE_VALUE } from '../../../../parts/rdb/rdb-types.ts';
@@ -240,7 +244,8 @@ class LiveReader {
       this.#content.gap ??= 'its user may not read all keys';
       return this.#addUnsupportedKey(shard, key, 'key that the user of the source may not read');
     }
-    const type = error.word === 'WRONGTYPE' ? await this.#send(shard, 'TYPE', key) : error;
+    const name = error.word === 'WRONGTYPE' ? await this.#send(shard, 'TYPE', key) : error;
+    const type = typeOfRedisName(name);
     if (type instanceof ReplyError) throw refusal(shard.address, type);
     if (type === 'string') return this.#readString(shard, key);
     if (isCollectionType(type)) return this.#readCollection(shard, key, type);

@@ -2,7 +2,11 @@
 // of its type, batch by batch.
 
 import { assert } from '../../../../base/assert.ts';
-import type { CollectionType } from '../../../../base/data-types.ts';
+import {
+  type CollectionType,
+  forSingleValues,
+  SINGLE_VALUE_TRAITS,
+} from '../../../../base/data-types.ts';
 import {
   BATCH_LIMITS,
   batchesOf,
@@ -78,6 +82,14 @@ export const FILLERS: Readonly<Record<CollectionType, Filler>> = {
     await placeholders.remove(target.write, target.key);
     return { command: 'XLEN', count: count - placeholders.count };
   },
+  ...forSingleValues((type): Filler => {
+    const [command, ...words] = SINGLE_VALUE_TRAITS[type].writeCommand;
+    return async ({ key, write }, parts) => {
+      for (const part of parts()) await write(command, key, ...words, ...stringsOf(part));
+      await write('PEXPIRE', key, TEMPORARY_TTL_MS);
+      return { command: 'EXISTS', count: 1 };
+    };
+  }),
 };
 
 /** Returns the number of elements. `bulkCommand` adds many elements, if none of them expires. */

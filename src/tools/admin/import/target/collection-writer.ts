@@ -3,6 +3,7 @@
 // That key expires by itself if the import is killed.
 
 import { randomBytes } from 'node:crypto';
+import { redisNameOf } from '../../../../base/data-types.ts';
 import { hasCode, KvorumError } from '../../../../base/errors.ts';
 import { slotOf } from '../../../../dynamo/ring/slot.ts';
 import {
@@ -143,7 +144,7 @@ function temporaryKeyFor(key: Buffer): string {
 
 async function hasSameContent(send: Send, collection: ReadyCollection): Promise<boolean> {
   const { key, type } = collection;
-  if ((await send('TYPE', key)) !== type) return false;
+  if ((await send('TYPE', key)) !== redisNameOf(type)) return false;
   const existing = new ContentDigest(type);
   const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
   await new CollectionReader({ send, key, type, budget }).read(

@@ -1,7 +1,7 @@
 // Adapts collections to a target that lacks a feature of later Redis releases. The elements are
 // kept, and the caller learns which detail is lost.
 
-import type { CollectionType } from '../../../../base/data-types.ts';
+import { type CollectionType, forSingleValues } from '../../../../base/data-types.ts';
 import { hasCode } from '../../../../base/errors.ts';
 import {
   type CollectionPart,
@@ -39,6 +39,7 @@ const FEATURES: Readonly<Record<CollectionType, Feature | undefined>> = {
     isUsedBy: isProducerPart,
     removeFrom: (part) => (isProducerPart(part) ? [] : [part]),
   },
+  ...forSingleValues(() => undefined),
 };
 
 interface Adapted {

@@ -1,0 +1,37 @@
+// Bounds the work of the paths of one command. A short path can visit a document many times, as
+// `$..*..*..*` and `$..[?($..*)]` do, so its length is no bound.
+
+import { JsonError, STEP_VALUES } from './value.ts';
+
+/** A few visits to each value of the largest documents, which takes about a second. */
+export const PATH_WORK_MAX = 10_000_000;
+
+/** Comparing or counting this many characters costs as much as the visit of a value. */
+const CHARACTERS_PER_VISIT = 32;
+
+export class PathBudget {
+  #spent = 0;
+  #stepEnd = STEP_VALUES;
+
+  /**
+   * Counts visits to values, or to states of a regular expression. Returns whether the caller
+   * should end its step. Throws JsonError once the budget is used up.
+   */
+  spend(work: number): boolean {
+    this.#spent += work;
+    if (this.#spent < this.#stepEnd) return false;
+    if (this.#spent > PATH_WORK_MAX) {
+      throw new JsonError(
+        `ERR the path needs more than ${PATH_WORK_MAX} steps on this document. ` +
+          'Use fewer descents (..), filters or regular expressions.',
+      );
+    }
+    this.#stepEnd = this.#spent + STEP_VALUES;
+    return true;
+  }
+
+  /** Like spend(), for a pass over a text. */
+  spendOnText(text: string): boolean {
+    return this.spend(text.length / CHARACTERS_PER_VISIT);
+  }
+}

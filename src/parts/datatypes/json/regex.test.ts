@@ -1,0 +1,64 @@
+import { equal, ok, throws } from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { finish } from '../steps.ts';
+import { PathBudget } from './path-budget.ts';
+import { compileRegex } from './regex.ts';
+
+function search(source: string, text: string, isWhole = false): boolean | undefined {
+  const budget = new PathBudget();
+  const regex = compileRegex(source, budget);
+  return regex && finish(regex.test(text, isWhole, budget));
+}
+
+test('random expressions match what the RegExp of JavaScript matches', () => {
+  const tokens = 'a b . [ab] [^a] [a-c] \\w \\d \\. ^ $ \\b ( (?: ) ) | * + ? {2} {1,2} {2,} *?';
+  const sources = fc.array(fc.constantFrom(...tokens.split(' ')), { maxLength: 7 });
+  const texts = fc.string({ unit: fc.constantFrom(...'aab1. '), maxLength: 6 });
+  let comparedCount = 0;
+  const check = (parts: string[], text: string) => {
+    const source = parts.join('');
+    const found = search(source, text);
+    let reference: RegExp;
+    try {
+      reference = new RegExp(source, 'u');
+    } catch {
+      return;
+    }
+    comparedCount++;
+    equal(found, reference.test(text));
+    equal(search(source, text, true), new RegExp(`^(?:${source})$`, 'u').test(text));
+  };
+  fc.assert(fc.property(sources, texts, check), { numRuns: 2_000 });
+  ok(comparedCount > 300);
+});
+
+test('flags, Unicode and classes have their meaning in Redis', () => {
+  const cases: readonly [string, string, boolean | undefined][] = [
+    ['(?i)äb', 'ÄB', true],
+    ['(?i:a)b', 'AB', false],
+    ['(?s)a.b', 'a\nb', true],
+    ['a.b', 'a\nb', false],
+    ['(?m)^b$', 'a\nb\nc', true],
+    ['^\\w+$', 'größe', true],
+    ['^.$', '😀', true],
+    ['^\\p{Greek}\\pL\\p{Lu}$', 'αbC', true],
+    ['^[[:digit:]x-]+\\x41$', '1-xA', true],
+    ['[]a]', ']', true],
+    ['(?P<name>a)\\-\\@', 'a-@', true],
+    ['(a)\\1', 'aa', undefined],
+    ['(?=a)', 'a', undefined],
+  ];
+  for (const [source, text, expected] of cases) equal(search(source, text), expected, source);
+});
+
+test('an expression that makes others backtrack takes linear time', () => {
+  equal(search('^(a+)+$', `${'a'.repeat(20_000)}!`), false);
+  equal(search('(a*)*(|a)*b', 'a'.repeat(20_000)), false);
+});
+
+test('large expressions are refused', () => {
+  throws(() => search('((a{100}){100}){100}', 'a'), /more than 10000 parts/);
+  throws(() => search('(){999999999999}', 'a'), /more than 10000 parts/);
+  throws(() => search('('.repeat(1_000), 'a'), /nested groups/);
+});

@@ -1,0 +1,269 @@
+// The replies of the JSON commands. No redis-server that the tests can install has them, so the
+// expected replies are written out.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
+import { elementPart } from '../../../parts/datatypes/collection-part.ts';
+import { finish } from '../../../parts/datatypes/steps.ts';
+import { dumpOfCollection, withFooter } from '../../../parts/rdb/dump.ts';
+import { isArray, isNode, type Reply } from '../replies/reply.ts';
+
+const store = new NodeStore();
+const client = new TestConnection(store);
+const NO_KEY = "-ERR could not perform this operation on a key that doesn't exist";
+const WRONG_TYPE = '-Existing key has wrong Redis type';
+
+/** Shows a status, an error, a double or a boolean after its first byte in RESP3. */
+function show(reply: Reply): unknown {
+  if (isArray(reply)) return reply.map(show);
+  if (Buffer.isBuffer(reply)) return reply.toString();
+  if (typeof reply === 'bigint') return Number.isSafeInteger(Number(reply)) ? Number(reply) : reply;
+  if (!isNode(reply)) return reply;
+  if (reply.kind === 'map') return Object.fromEntries(reply.entries.map((pair) => pair.map(show)));
+  if (reply.kind === 'boolean') return reply.value;
+  const marks: Record<string, string> = { simple: '+', error: '-', double: ',' };
+  return 'text' in reply ? `${marks[reply.kind]}${reply.text}` : reply;
+}
+
+async function send(...words: (string | Buffer)[]): Promise<unknown> {
+  return show(await client.runWords(words.map((word) => Buffer.from(word))));
+}
+
+/** Sets the key `k`, and then runs commands whose words contain no spaces. */
+async function check(document: string, ...steps: [line: string, reply: unknown][]): Promise<void> {
+  await send('DEL', 'k');
+  equal(await send('JSON.SET', 'k', '$', document), '+OK');
+  for (const [line, expected] of steps) {
+    const reply = await send(...line.split(' '));
+    if (expected instanceof RegExp) match(String(reply), expected, line);
+    else deepEqual(reply, expected, line);
+  }
+}
+
+test('JSON.SET replaces matches, and adds a member to an existing object', () =>
+  check(
+    '{"a":[1],"o":{"a":2}}',
+    ['JSON.SET k $..a {"b":0}', '+OK'],
+    ['JSON.SET k $.o.new 1 XX', null],
+    ['JSON.SET k $.o.new 1 NX', '+OK'],
+    ['JSON.SET k $.o.new 2 NX', null],
+    ['JSON.SET k $.x.y 1', null],
+    ['JSON.SET k $ 1 NX', null],
+    ['JSON.SET k $..x 1', '-Err wrong static path'],
+    ['JSON.SET k $.a[0] 1', '-ERR array index out of range'],
+    ['JSON.SET k $ 1 NX XX', '-ERR syntax error'],
+    ['JSON.SET k $ {', '-EOF while parsing an object at line 1 column 1'],
+    ['JSON.SET none $.a 1', '-ERR new objects must be created at the root'],
+    ['JSON.SET none $ 1 XX', null],
+    ['JSON.GET k', '{"a":{"b":0},"o":{"a":{"b":0},"new":1}}'],
+  ));
+
+test('JSON.GET and JSON.MGET return an array for a JSONPath, and a value for a legacy path', () =>
+  check(
+    '{ "a": null, "b": [1.0, {}] }',
+    ['JSON.GET k $', '[{"a":null,"b":[1.0,{}]}]'],
+    ['JSON.GET k a', 'null'],
+    ['JSON.GET k $.x', '[]'],
+    ['JSON.GET k .x', "-ERR Path '$.x' does not exist"],
+    ['JSON.GET k a .b[0]', '{"a":null,".b[0]":1.0}'],
+    ['JSON.GET k a $.x', '{"a":[null],"$.x":[]}'],
+    ['JSON.GET k a x', "-ERR Path 'x' does not exist"],
+    ['JSON.GET k INDENT > NEWLINE / SPACE _', '{/>"a":_null,/>"b":_[/>>1.0,/>>{}/>]/}'],
+    ['JSON.GET none $', null],
+    ['SET text 1', '+OK'],
+    ['JSON.GET text', WRONG_TYPE],
+    ['JSON.MGET k text none k $.b[0]', ['[1.0]', null, null, '[1.0]']],
+    ['JSON.MGET k .x', [null]],
+  ));
+
+test('JSON.MSET writes all keys or none, and later triples see earlier triples', () =>
+  check(
+    '{"a":1,"b":2}',
+    ['JSON.MSET k $.a 7 text $ 1', WRONG_TYPE],
+    ['JSON.MSET k $.a 7 none $.a 1', '-ERR new objects must be created at the root'],
+    ['JSON.MSET k $.a 7 other $ [', /^-EOF/],
+    ['JSON.MSET k $.a 7 other', /wrong number of arguments/],
+    ['JSON.GET k a', '1'],
+    ['JSON.MSET k $.* {} other $ [] k $.a.x 1', '+OK'],
+    ['JSON.MGET k other .', ['{"a":{"x":1},"b":{}}', '[]']],
+  ));
+
+test('JSON.MERGE applies a merge patch', () =>
+  check(
+    '{"a":{"x":1,"y":2,"z":3},"b":[1]}',
+    ['JSON.MERGE k $ {"a":{"x":null,"n":{"m":null}},"b":[2]}', '+OK'],
+    ['JSON.MERGE k $.c 1', '+OK'],
+    ['JSON.MERGE k $.d.e 1', null],
+    ['JSON.GET k', '{"a":{"y":2,"z":3,"n":{}},"b":[2],"c":1}'],
+  ));
+
+test('JSON.DEL and JSON.CLEAR count outermost matches, and an emptied root is deleted', () =>
+  check(
+    '{"a":{"a":1},"n":[0,1,2,3,4],"m":[5,0.5,"s",{"o":1},0]}',
+    ['JSON.DEL k $..a', 1],
+    ['JSON.FORGET k $.n[0,0,3]', 2],
+    ['JSON.CLEAR k $.m..*', 3],
+    ['JSON.GET k', '{"n":[1,2,4],"m":[0,0,"s",{},0]}'],
+    ['JSON.DEL k $.x', 0],
+    ['JSON.DEL k $.*', 2],
+    ['EXISTS k', 0],
+    ['JSON.DEL k', 0],
+    ['JSON.CLEAR k', NO_KEY],
+  ));
+
+test('arithmetic keeps integers exact, and an error changes nothing', () =>
+  check(
+    '{"i":9007199254740992,"f":1.5,"s":"x","max":9223372036854775807}',
+    ['JSON.NUMINCRBY k $["i","f","s"] 1', '[9007199254740993,2.5,null]'],
+    ['JSON.NUMMULTBY k f 2', '5.0'],
+    ['JSON.NUMPOWBY k f 2', '25.0'],
+    ['JSON.NUMINCRBY k $.* 1', '-ERR numeric overflow'],
+    ['JSON.NUMPOWBY k i 9223372036854775807', '-ERR numeric overflow'],
+    ['JSON.NUMMULTBY k f 1e308', '-result is not a number'],
+    ['JSON.NUMINCRBY k f true', '-bad input number'],
+    ['JSON.NUMINCRBY k s 1', "-ERR Path '$.s' does not exist or does not contains a number"],
+    ['JSON.NUMINCRBY none $ 1', NO_KEY],
+    ['JSON.GET k i', '9007199254740993'],
+  ));
+
+test('strings and booleans are changed in place', () =>
+  check(
+    '{"s":"é","t":true}',
+    ['JSON.STRAPPEND k $.* "ab"', [4, null]],
+    ['JSON.STRAPPEND k s 1', /^-WRONGTYPE .* expected string but found 1$/],
+    ['JSON.STRAPPEND k "a"', "-ERR Path '$' does not exist or not a string"],
+    ['JSON.STRLEN k $.*', [4, null]],
+    ['JSON.STRLEN k t', /expected string but found boolean$/],
+    ['JSON.TOGGLE k $.*', [null, 0]],
+    ['JSON.TOGGLE k t', 'true'],
+  ));
+
+test('arrays are changed at indexes that may count from the end', () =>
+  check(
+    '{"a":[1,2],"o":{}}',
+    ['JSON.ARRAPPEND k $.* [3] null', [4, null]],
+    ['JSON.ARRINSERT k a -1 1.0', 5],
+    ['JSON.ARRINSERT k a 6 0', '-ERR index out of bounds'],
+    ['JSON.ARRAPPEND k o 1', "-ERR Path 'o' does not exist or not an array"],
+    ['JSON.ARRINDEX k $.* [3]', [2, null]],
+    ['JSON.ARRINDEX k a 1.0', 3],
+    ['JSON.ARRINDEX k a null 0 -1', -1],
+    ['JSON.ARRPOP k a', 'null'],
+    ['JSON.ARRPOP k $.* -99', ['1', null]],
+    ['JSON.ARRTRIM k a 1 99', 2],
+    ['JSON.GET k a', '[[3],1.0]'],
+    ['JSON.ARRTRIM k a 2 2', 0],
+    ['JSON.ARRPOP k a', null],
+    ['JSON.ARRLEN k $.*', [0, null]],
+  ));
+
+test('inspections answer a missing key or path as Redis does', () =>
+  check(
+    '{"2":[1,2.5,true,"s",null],"1":{}}',
+    ['JSON.TYPE k $.2.*', ['integer', 'number', 'boolean', 'string', 'null']],
+    ['JSON.OBJKEYS k', ['2', '1']],
+    ['JSON.OBJKEYS k $.*', [null, []]],
+    ['JSON.OBJLEN k', 2],
+    ['JSON.RESP k', ['+{', '2', ['+[', 1, ',2.5', '+true', 's', null], '1', ['+{']]],
+    ['JSON.DEBUG MEMORY k $.1', [2]],
+    ['JSON.TYPE k x', null],
+    ['JSON.OBJLEN k x', null],
+    ['JSON.ARRLEN k x', "-ERR Path 'x' does not exist"],
+    ['JSON.ARRLEN none', null],
+    ['JSON.ARRLEN none $', NO_KEY],
+    ['JSON.OBJLEN none $', "-ERR Path '$' does not exist or not an object"],
+    ['JSON.DEBUG MEMORY none', 0],
+  ));
+
+test('RESP3 has other replies for types and numbers, and further formats', async (t) => {
+  await send('HELLO', '3');
+  t.after(() => send('HELLO', '2'));
+  await check(
+    '{"i":1,"f":0.5,"a":[{"t":true}]}',
+    ['JSON.TYPE k i', ['integer']],
+    ['JSON.TYPE k $.f', [['number']]],
+    ['JSON.TYPE none', [null]],
+    ['JSON.NUMINCRBY k $.* 1', [2, ',1.5', null]],
+    ['JSON.NUMMULTBY k i 2', [4]],
+    ['JSON.GET k $.i', '[4]'],
+    ['JSON.GET k FORMAT EXPAND1 $.*', [[4, ',1.5', '[{"t":true}]']]],
+    ['JSON.ARRPOP k FORMAT EXPAND $.a', [{ t: true }]],
+  );
+});
+
+for (const length of [10, 100_000]) {
+  test(`a document of ${length} characters is a key like any other`, async () => {
+    const text = `{"s":"${'x'.repeat(length)}"}`;
+    await send('FLUSHALL');
+    await check(
+      text,
+      ['TYPE k', '+ReJSON-RL'],
+      ['OBJECT ENCODING k', 'raw'],
+      ['GET k', /^-WRONGTYPE/],
+      ['LLEN k', /^-WRONGTYPE/],
+      ['SORT k', /^-WRONGTYPE/],
+      ['PEXPIRE k 5000', 1],
+      [`JSON.SET k $ ${text}`, '+OK'],
+      ['COPY k copy', 1],
+      ['RENAME copy renamed', '+OK'],
+      ['PTTL renamed', 5000],
+      ['JSON.GET renamed', text],
+      ['DEL renamed', 1],
+      ['SET text 1', '+OK'],
+      ['SCAN 0 TYPE ReJSON-RL COUNT 10000', ['0', ['k']]],
+    );
+    ok(Number(await send('MEMORY', 'USAGE', 'k')) > length);
+    equal(await send('RESTORE', 'restored', '0', (await client.run('DUMP k')) as Buffer), '+OK');
+    equal(await send('JSON.GET', 'restored'), text);
+  });
+}
+
+test('RESTORE reads the dump of Redis, and stores only valid documents', async () => {
+  // The module id is followed by the string `[1, 2]`.
+  const dumpBy = (id: string) => withFooter(Buffer.from(`0781${id}05065b312c20325d00`, 'hex'));
+  equal(await send('RESTORE', 'alien', '0', dumpBy('55e25238df912c03')), '-ERR Bad data format');
+  equal(await send('RESTORE', 'k', '0', dumpBy('45e25238df912c03'), 'REPLACE'), '+OK');
+  equal(await send('JSON.GET', 'k'), '[1,2]');
+  const deep = finish(dumpOfCollection('json', [elementPart(Buffer.from('['.repeat(1e5)))]));
+  equal(await send('RESTORE', 'deep', '0', deep), '-ERR Bad data format');
+});
+
+test('a write that would exceed a limit changes nothing', async () => {
+  const nested = '['.repeat(127) + ']'.repeat(127);
+  const wide = `[${'[],'.repeat(999)}[]]`;
+  const long = `"${'x'.repeat(20_000)}"`;
+  await check(
+    wide,
+    [`JSON.SET k $[0] ${nested}`, '-ERR recursion limit exceeded'],
+    [`JSON.ARRAPPEND k $.* ${long}`, /larger than 16777216 bytes.*VALUE_TOO_LARGE/],
+    ['JSON.GET k', wide],
+  );
+});
+
+test('transactions and scripts see their own writes', () =>
+  check(
+    '{"n":1}',
+    ['MULTI', '+OK'],
+    ['JSON.NUMINCRBY k n 1', '+QUEUED'],
+    ['JSON.TOGGLE k n', '+QUEUED'],
+    ['JSON.GET k', '+QUEUED'],
+    ['EXEC', ['2', "-ERR Path '$.n' does not exist or not a bool", '{"n":2}']],
+    ["EVAL redis.call('JSON.DEL',KEYS[1]);return(redis.call('JSON.GET',KEYS[1])) 1 k", null],
+  ));
+
+test('no document is stored until all members run the release that reads it', async (t) => {
+  await check('1');
+  const dump = (await client.run('DUMP k')) as Buffer;
+  t.mock.method(store.servers, 'hasRelease', (release: number) => release < 6);
+  const refusal = /needs release 0\.6\.0 on all nodes.*NOT_UPGRADED/;
+  match(String(await send('JSON.SET', 'new', '$', '1')), refusal);
+  match(String(await send('RESTORE', 'new', '0', dump)), refusal);
+  const script = "return redis.call('JSON.SET', KEYS[1], '$', 1)";
+  match(String(await send('EVAL', script, '1', 'new')), refusal);
+  await send('MULTI');
+  match(String(await send('JSON.MSET', 'new', '$', '1')), refusal);
+  match(String(await send('EXEC')), /^-EXECABORT/);
+  equal(await send('EXISTS', 'new'), 0);
+});
