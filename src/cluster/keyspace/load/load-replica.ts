@@ -107,6 +107,7 @@ export class LoadReplica {
         if (await this.#addTable(request, { records, range, overtaken })) {
           // The keys that this node had are merged by ordinary writes.
           await engine.whenDurable(engine.lastSequence());
+          await this.#context.replica.leases.whenRevoked();
           return findIndexes(records, overtaken);
         }
         await sleep(clock, Math.min(pauseMs, RETRY_MS.last));

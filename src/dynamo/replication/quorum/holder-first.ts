@@ -21,7 +21,8 @@ export class HolderFirst {
     members: readonly MemberIndex[],
     resume: (hasGrantEnded: boolean) => void,
   ) {
-    const first = chooseFirstReceivers(members, grant.holder);
+    // A revoked grant may belong to another group of an earlier topology, so only its end counts.
+    const first = grant.isRunning ? chooseFirstReceivers(members, grant.holder) : [];
     this.first = members.filter((member) => first.includes(member));
     this.later = members.filter((member) => !first.includes(member));
     this.#grant = grant;

@@ -190,8 +190,7 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     if (this.confirmedCount > 0) {
       this.#own?.confirmAll();
       if (!this.#isProvenByFetch(isShared)) this.#fetched?.confirmAll();
-      const isAlone = this.#openCount === 1 && this.#fetched === undefined;
-      if (isAlone) this.#dependencies.plain.counters.leases.localReads += length;
+      if (this.#openCount === 1 && this.#fetched === undefined) this.#finishAlone();
     } else if (!this.needsLeader) {
       this.#own?.load();
       this.#fetched?.load();
@@ -199,6 +198,15 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     this.#own?.endLook();
     this.#fetched?.endLook();
     this.endRequest();
+  }
+
+  /** No round trip follows a look that a lease has proven, so a full look pauses by itself. */
+  #finishAlone(): void {
+    const { context, plain } = this.#dependencies;
+    plain.counters.leases.localReads += this.confirmedCount;
+    if (!this.#isFull) return;
+    this.beginRequest();
+    context.clock.after(0, () => this.endRequest());
   }
 
   /** The fetch of a head is atomic by itself, so it is enough where no other key needs an order. */

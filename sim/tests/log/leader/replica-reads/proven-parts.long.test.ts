@@ -20,6 +20,8 @@ const READS_UNTIL_KEPT = READS_UNTIL_HOT + 1;
 test('a look-up in a hot collection confirms only the head', async () => {
   const s = await ReplicaReadScenario.start();
   const countCompared = async () => {
+    // More frequent reads would get a lease, and confirm nothing.
+    await s.world.runFor(QUIET_MS / 5);
     const read = () => s.expectWithoutLeader('n2', 'HGET large f', 'old');
     return (await s.recordTraffic(read)).comparedCount;
   };
