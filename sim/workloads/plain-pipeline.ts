@@ -105,17 +105,14 @@ export class PlainPipeline implements PreparedReplies {
     return this.#final[response] === true;
   }
 
-  expectValue({ value, context }: FoundCopy, receipt: Receipt): number {
+  expectValue({ value, context }: FoundCopy, receipt: Receipt, isFinal = false): number {
     const known = this.#metadata(context, receipt);
-    return this.#expect({ kind: 'value', value: String(value.view()), known });
+    return this.#expect({ kind: 'value', value: String(value.view()), known }, isFinal);
   }
 
-  expectMissing(context: VersionVector | ByteSpan, receipt: Receipt): number {
-    return this.#expect({
-      kind: 'value',
-      value: undefined,
-      known: this.#metadata(context, receipt),
-    });
+  expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal = false): number {
+    const known = this.#metadata(context, receipt);
+    return this.#expect({ kind: 'value', value: undefined, known }, isFinal);
   }
 
   expectWritten(
@@ -142,10 +139,13 @@ export class PlainPipeline implements PreparedReplies {
     return { context: encodeContext(context, this.#keyspace), receipt };
   }
 
-  #expect(response: PlainResponse): number {
+  /** A response that needs no confirmation becomes final when its request has returned. */
+  #expect(response: PlainResponse, isFinal = false): number {
+    const index = this.replies.push(response) - 1;
     this.#pendingCount += 1;
     this.#final.push(false);
-    return this.replies.push(response) - 1;
+    if (isFinal) queueMicrotask(() => this.#finalize(index));
+    return index;
   }
 
   #finalize(response: number): void {

@@ -24,6 +24,8 @@ const GROWTH_MAX = 1.3;
 const NOISE = 0.03;
 /** A smaller cluster repeats a load until it has had the connections of this many nodes. */
 const SAMPLE_NODES = 48;
+/** In quicker succession, the repetitions would earn the smaller cluster read leases. */
+const READ_PAUSE_MS = 400;
 
 const set = (key: string) => ['SET', key, 'value'];
 const COMMANDS = [set, (key: string) => ['GET', key], (key: string) => ['INCR', key]];
@@ -109,7 +111,7 @@ class GrowingCluster extends CostScenario {
       const { frames, syncs } = await this.costOfRequest(load);
       mean.frames += frames / repeats;
       mean.syncs += syncs / repeats;
-      await this.world.runFor(50);
+      await this.world.runFor(label.startsWith('GET') ? READ_PAUSE_MS : 50);
     }
     this.#record(`${label}: frames`, mean.frames);
     this.#record(`${label}: syncs`, mean.syncs);

@@ -23,6 +23,9 @@ import { KEYSPACES, LATEST, SimCluster } from '../../../../cluster/cluster.ts';
 import { PlainPipeline } from '../../../../workloads/plain-pipeline.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
+/** A strict keyspace has no read leases, so all its reads are confirmed. */
+const STRICT = KEYSPACES.map((keyspace) => ({ ...keyspace, isSloppy: false }));
+
 async function readyCluster(world: SimWorld, size = 3, keyspaces = KEYSPACES) {
   const cluster = new SimCluster(world, size, { storage: {}, keyspaces });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
@@ -251,7 +254,7 @@ test('a read sees the previous put of its pipeline, even if the put is retried',
 
 test('the last of several puts in a pipeline wins, even if all are retried', async () => {
   const world = new SimWorld(5);
-  const cluster = await readyCluster(world);
+  const cluster = await readyCluster(world, 3, STRICT);
   // n1 receives n2's writes late, and n1's clock is behind.
   world.node('n2').quartz.setSkew(30_000);
   world.network.setLink('n2', 'n1', { delayMsMin: 20 });
@@ -377,7 +380,7 @@ test('a batched read is as fresh as an unbatched read', async () => {
 
 test('a read batch is hedged to another node if the response is late', async () => {
   const world = new SimWorld(7);
-  const cluster = await readyCluster(world);
+  const cluster = await readyCluster(world, 3, STRICT);
   const n1 = cluster.node('n1')!;
   const read = async () => {
     const pipeline = new PlainPipeline(n1);
