@@ -4,10 +4,18 @@
 import { badBytes } from '../../base/bytes.ts';
 import type { CollectionType } from '../../base/data-types.ts';
 import { hasCode } from '../../base/errors.ts';
-import { type CollectionPart, isLivePart, partBytes } from '../datatypes/collection-part.ts';
+import {
+  type CollectionPart,
+  elementPart,
+  isLivePart,
+  type PartOf,
+  partBytes,
+} from '../datatypes/collection-part.ts';
 import { consistencyCheck } from '../datatypes/content.ts';
+import { normalizeSingleValue } from '../datatypes/single-value.ts';
 import type { Steps } from '../datatypes/steps.ts';
-import { ByteInput } from './byte-input.ts';
+import { ByteInput, type Reading } from './byte-input.ts';
+import { readModuleType } from './module-data.ts';
 import { findOtherType } from './rdb-types.ts';
 import { ValueInput } from './value-input.ts';
 
@@ -29,7 +37,11 @@ export function* readRestoredParts(
   payload: Buffer,
   { bytesMax, nowMs, version }: RestoreOptions,
 ): Steps<RestoredParts | 'content' | 'size'> {
-  const other = findOtherType(payload[0] ?? -1, version);
+  const input = new ByteInput();
+  input.add(payload.subarray(1));
+  const typeByte = payload[0] ?? -1;
+  const moduleType = parseComplete(readModuleType(input, typeByte));
+  const other = findOtherType({ type: typeByte, version, moduleType });
   if (other === undefined || !('type' in other)) return 'content';
   const parts: CollectionPart[] = [];
   const isConsistent = consistencyCheck(other.type);
@@ -41,9 +53,7 @@ export function* readRestoredParts(
     if (!isConsistent(part)) throw badBytes('the collection is inconsistent');
     if (isLivePart(part, nowMs)) parts.push(part);
   };
-  const input = new ByteInput();
   const value = new ValueInput(input, { bytesMax, onPart });
-  input.add(payload.subarray(1));
   try {
     if (!other.read(value).next().done || input.left > 0) return 'content';
   } catch (error) {
@@ -52,5 +62,18 @@ export function* readRestoredParts(
   }
   yield;
   if (value.obstacle !== undefined) return 'size';
-  return bytes === 0 ? 'content' : { type: other.type, parts };
+  if (bytes === 0) return 'content';
+  if (moduleType === undefined) return { type: other.type, parts };
+  const normal = yield* normalizeSingleValue(moduleType, (parts[0] as PartOf<'element'>).value);
+  return normal === undefined ? 'content' : { type: moduleType, parts: [elementPart(normal)] };
+}
+
+/** Returns undefined if the input is malformed, or ends too early. */
+function parseComplete<Result>(reading: Reading<Result>): Result | undefined {
+  try {
+    return reading.next().value;
+  } catch (error) {
+    if (hasCode(error, 'BAD_BYTES')) return undefined;
+    throw error;
+  }
 }

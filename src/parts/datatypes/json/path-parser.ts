@@ -230,7 +230,8 @@ class PathParser {
         continue;
       }
       this.#at++;
-      if (character === quote) return value;
+      // Half a surrogate pair could become a key that UTF-8 cannot store.
+      if (character === quote) return value.isWellFormed() ? value : this.#fail('<string>');
       value += character;
     }
   }

@@ -71,7 +71,18 @@ test('paths select the expected values', () => {
 
 test('a syntax error shows its position', () => {
   throws(() => parsePath('$.a[x]'), /^Error: Error occurred on position 4, "\$\.a\[ ---->>>> x\]"/);
-  for (const path of ['', '$.', '$...a', '$[', '$[1', '$["a]', '$[?(@.a ==)]', '$[01]', 'a b']) {
+  for (const path of [
+    '',
+    '$.',
+    '$...a',
+    '$[',
+    '$[1',
+    '$["a]',
+    '$[?(@.a ==)]',
+    '$[01]',
+    'a b',
+    '$["\\ud800"]',
+  ]) {
     throws(() => parsePath(path), PathSyntaxError, path);
   }
 });

@@ -6,7 +6,7 @@ import { requires } from '../../../../../test/support/tools.ts';
 import { describeParts } from '../../../../../test/support/transfer/test-collection-lines.ts';
 import { SAMPLE_PARTS } from '../../../../../test/support/transfer/test-sample-parts.ts';
 import { TestSource } from '../../../../../test/support/transfer/test-source-server.ts';
-import { COLLECTION_TYPES } from '../../../../base/data-types.ts';
+import { COLLECTION_TYPES, isSingleValueType } from '../../../../base/data-types.ts';
 import {
   BATCH_LIMITS,
   type CollectionPart,
@@ -137,7 +137,8 @@ it(
     const budget = new DumpBudget(BATCH_LIMITS.bytes);
     const key = Buffer.from('key');
     const expiresAt = 5e12;
-    for (const type of COLLECTION_TYPES) {
+    // This server has no modules. test/cli/json-transfer.long.test.ts covers their types.
+    for (const type of COLLECTION_TYPES.filter((each) => !isSingleValueType(each))) {
       const small = prepareParts({ keyspace: '0', key, type, expiresAt }, () => SAMPLE_PARTS[type]);
       assert.ok(small.dump);
       for (const collection of [small, { ...small, dump: undefined }]) {
