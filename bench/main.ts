@@ -34,6 +34,7 @@ import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
 import { explainBusyMachine, measureMachineLoad } from './idle-machine.ts';
 import { largeNode } from './large-node/large-node.ts';
+import { loading } from './large-node/loading.ts';
 import { transfer } from './large-node/transfer.ts';
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
@@ -56,7 +57,7 @@ interface Benchmark {
 }
 
 const STANDARD = withSections(PARTS);
-const SEPARATE = withSections([everyday, rollingRestart, transfer]);
+const SEPARATE = withSections([everyday, rollingRestart, transfer, loading]);
 
 const ON_CLUSTER = [
   keyCount,

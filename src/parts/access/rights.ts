@@ -105,12 +105,11 @@ export class Rights {
 
   /** Whether the command may read keys that it computes, whichever these are. */
   mayReadAllKeys(use: CommandUse): boolean {
-    const isAllowed = (compiled: CompiledSelector) => {
-      const { keys } = compiled;
-      const readsAll = keys === 'all' || keys.some(({ isAll, mayRead }) => isAll && mayRead);
-      return readsAll && allowsCommand(compiled, use) && !firstDeniedKeyspace(compiled, use);
-    };
-    return this.mayAll || this.#selectors.some(isAllowed);
+    return this.#mayUseAllKeys(use, 'mayRead');
+  }
+
+  mayWriteAllKeys(use: CommandUse): boolean {
+    return this.#mayUseAllKeys(use, 'mayWrite');
   }
 
   /**
@@ -153,6 +152,15 @@ export class Rights {
     return key === undefined
       ? { kind: 'channel', name: channel as Buffer }
       : { kind: 'key', name: key };
+  }
+
+  #mayUseAllKeys(use: CommandUse, access: 'mayRead' | 'mayWrite'): boolean {
+    const isAllowed = (compiled: CompiledSelector) => {
+      const { keys } = compiled;
+      const hasAll = keys === 'all' || keys.some((test) => test.isAll && test[access]);
+      return hasAll && allowsCommand(compiled, use) && !firstDeniedKeyspace(compiled, use);
+    };
+    return this.mayAll || this.#selectors.some(isAllowed);
   }
 }
 

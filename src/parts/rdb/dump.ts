@@ -59,6 +59,12 @@ export function* dumpOfCollection(
   return Buffer.concat([...done, checksum.bytes()]);
 }
 
+/** Returns a dump without its footer, and the RDB version that gives its type a meaning. */
+export function payloadOfCollection(type: CollectionType, parts: readonly CollectionPart[]) {
+  const payload = Buffer.concat([...COLLECTION_ENCODERS[type](parts)]);
+  return { payload, version: versionFor(parts) };
+}
+
 function versionFor(parts: readonly CollectionPart[]): number {
   if (parts.some(isProducerPart)) return PRODUCERS_VERSION;
   return firstExpiryOf(parts) === undefined ? VERSION : FIELD_EXPIRY_VERSION;

@@ -17,6 +17,7 @@ import { awaitClockInquiries, watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
+import { LOAD_ROUTES } from './admin/load-routes.ts';
 import { MEMBER_ROUTES } from './admin/member-routes.ts';
 import { REPAIR_ROUTES } from './admin/repair-routes.ts';
 import { activityRoutes, ownTrafficRoutes, stateRoutes } from './admin/report-routes.ts';
@@ -165,7 +166,7 @@ async function addRoutes(
   add('members', MEMBER_ROUTES, acceptJson);
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);
-  add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...DEFINITION_ROUTES]);
+  add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...LOAD_ROUTES, ...DEFINITION_ROUTES]);
   add('backup', BACKUP_CONSUMER_ROUTES, acceptJson);
   add('keys', [...KEY_ROUTES, ...LIST_ROUTES], (scope) => {
     scope.addHook('onRequest', async ({ headers }) => {

@@ -1,6 +1,7 @@
 // The HTTP server's view of its node. The server starts before the node is ready, so that clients
 // see "starting" instead of a refused connection.
 
+import type { Loads } from '../../cluster/keyspace/load/loads.ts';
 import type { Snapshots } from '../../cluster/keyspace/snapshot/snapshots.ts';
 import type { Backup } from '../../cluster/node/backup.ts';
 import type { KeyspaceChanges } from '../../cluster/node/control/keyspaces/keyspace-changes.ts';
@@ -34,5 +35,6 @@ export interface RunningNode extends ObservedNode {
   readonly keyspaceChanges: KeyspaceChanges;
   readonly snapshots: Snapshots;
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'previewRestore' | 'restore'>;
+  readonly loads: Pick<Loads, 'begin' | 'renew' | 'end' | 'load' | 'checkRoom'>;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

@@ -1,6 +1,7 @@
 // Authorization for HTTP routes. Each route names its required permission (route.ts):
 //
 //   right: 'kv.get'    the equivalent command, on the key in the path
+//   right: 'load'      @admin, or RESTORE on all keys of the keyspace in the path
 //   right: 'login'     any user
 //   right: 'open'      anyone, without a password
 //
@@ -26,9 +27,9 @@ import { recordLogin } from './socket-logins.ts';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
-    /** The permission that the route requires: the name of a command, `login` or `open`. */
+    /** The permission that the route requires: a command, `load`, `login` or `open`. */
     readonly right?: string;
-    /** Whether a GET that requires @admin is logged, as the other methods are. */
+    /** Whether a request for `load` or @admin is logged; by default all but a GET. */
     readonly isLogged?: boolean;
   }
 }
@@ -36,6 +37,9 @@ declare module 'fastify' {
 const SCHEME = /^(basic|bearer) +([^ ].*)$/is;
 /** Methods that change nothing. */
 export const READ_METHODS = ['GET', 'HEAD'];
+
+/** A load writes nothing that this command could not write. */
+const LOAD_COMMAND = 'restore';
 
 const accounts = new WeakMap<FastifyRequest, Account>();
 
@@ -59,7 +63,7 @@ export function guardRoutes(
     const account = await authenticate(request, access);
     checkRouteRight(reply, access, account);
     accounts.set(request, account);
-    if (right !== undefined || !isLogged) return;
+    if ((right !== undefined && right !== 'load') || !isLogged) return;
     const path = request.url.split('?', 1)[0];
     access.logAdminAction(
       { account, remoteAddress: clientOf(request) },
@@ -74,11 +78,16 @@ export function guardRoutes(
     // The user may have changed while the body was arriving.
     checkRouteRight(reply, access, account);
     if (right === undefined || right === 'info') return;
+    if (right === 'load' && account.rights.isAdmin) return;
     const params = request.params as { readonly keyspace?: string; readonly key?: string };
     if (params.keyspace === undefined) return;
     const number = databaseOf(findKeyspace(store.keyspaces, params.keyspace));
     if (!account.rights.maySelect(number)) {
       throw recordDenial(request, access, { account, reason: 'database', object: String(number) });
+    }
+    if (right === 'load') {
+      if (account.rights.mayWriteAllKeys({ command: LOAD_COMMAND, keyspaces: [number] })) return;
+      throw recordDenial(request, access, { account, reason: 'key', object: '*' });
     }
     const { encoding } = request.query as { readonly encoding?: 'utf8' | 'base64url' };
     const writes = COMMAND_INDEX.named(right)?.flags.includes('write') === true;
@@ -102,8 +111,19 @@ function checkRouteRight(reply: FastifyReply, access: AccessControl, account: Ac
     reply.header('www-authenticate', 'Basic realm="kvorum", charset="UTF-8"');
     throw loginRefused(request.headers.authorization !== undefined);
   }
-  if (right === undefined ? rights.isAdmin : right === 'login' || rights.allows(right)) return;
-  throw recordDenial(request, access, { account, reason: 'command', object: right ?? '@admin' });
+  const object = findMissingRight(rights, right);
+  if (object === undefined) return;
+  throw recordDenial(request, access, { account, reason: 'command', object });
+}
+
+/** Returns the command or the category that a user lacks for a route. */
+function findMissingRight(
+  rights: Account['rights'],
+  right: string | undefined,
+): string | undefined {
+  if (right === undefined) return rights.isAdmin ? undefined : '@admin';
+  if (right !== 'load') return right === 'login' || rights.allows(right) ? undefined : right;
+  return rights.isAdmin || rights.allows(LOAD_COMMAND) ? undefined : LOAD_COMMAND;
 }
 
 /** A route that does not declare the parameter would ignore it, and act. */

@@ -5,10 +5,17 @@ import { formatProgress, Progress } from './progress.ts';
 test('progress shows the amount done, the rate and the remaining time', () => {
   const from = { share: 0.25, keys: 1_000, bytes: 1_000 };
   const done = { share: 0.5, keys: 6_000, bytes: 2_000_000 };
-  equal(formatProgress(from, done, 5), '50%, 6,000 keys, 1.9 MB, 1,000 a second, 10 s left');
+  equal(
+    formatProgress(from, done, 5),
+    '50%, 6,000 keys, 1.9 MB, 1,000 a second, 390 KB/s, 10 s left',
+  );
   equal(formatProgress({}, { keys: 1 }, 1), '1 key, 1 a second');
-  equal(formatProgress({}, { share: 0.001, bytes: 500 }, 1), '0%, 500 B', 'too early to tell');
-  equal(formatProgress(done, done, 1), '50%, 6,000 keys, 1.9 MB, 0 a second', 'stalled');
+  equal(
+    formatProgress({}, { share: 0.001, bytes: 500 }, 1),
+    '0%, 500 B, 500 B/s',
+    'too early to tell',
+  );
+  equal(formatProgress(done, done, 1), '50%, 6,000 keys, 1.9 MB, 0 a second, 0 B/s', 'stalled');
 });
 
 test('a terminal gets an updating line, a log gets lines, and a nightly job nothing', (t) => {

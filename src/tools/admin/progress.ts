@@ -12,7 +12,7 @@ const SHARE_MIN = 0.01;
 
 export interface ProgressState {
   /** Completed fraction, between 0 and 1; undefined if the total is unknown. */
-  readonly share?: number;
+  readonly share?: number | undefined;
   readonly keys?: number;
   readonly bytes?: number;
 }
@@ -81,6 +81,9 @@ export function formatProgress(
   if (bytes !== undefined) parts.push(formatByteSize(bytes));
   if (keys !== undefined)
     parts.push(`${formatInteger((keys - (from.keys ?? 0)) / seconds)} a second`);
+  if (bytes !== undefined) {
+    parts.push(`${formatByteSize(Math.round((bytes - (from.bytes ?? 0)) / seconds))}/s`);
+  }
   const gained = (share ?? 0) - (from.share ?? 0);
   if (share !== undefined && share >= SHARE_MIN && gained > 0) {
     parts.push(`${formatSeconds(((1 - share) * seconds) / gained)} left`);

@@ -53,6 +53,8 @@ export interface ClusterRequest {
   readonly body?: unknown;
   /** How long the request is retried before it fails. */
   readonly retryMs?: number | undefined;
+  /** The least time that a node gets for its response, even if --timeout is shorter. */
+  readonly timeoutMs?: number | undefined;
 }
 
 export type RestoreOptions = {
@@ -227,10 +229,11 @@ export class ClusterCopies {
 
   /** Sends a request to one node after another until it succeeds. */
   async request<T>(
-    { method, path, body, retryMs = DEFAULT_RETRY_MS }: ClusterRequest,
+    { method, path, body, retryMs = DEFAULT_RETRY_MS, timeoutMs: leastMs = 0 }: ClusterRequest,
     read: (response: IncomingMessage) => Promise<T>,
   ): Promise<T> {
     const endMs = performance.now() + retryMs;
+    const timeoutMs = Math.max(leastMs, this.#timeoutMs);
     // A node that has restarted has lost a snapshot, but the other nodes may still serve it.
     let lossesLeft = this.#urls.length;
     for (;;) {
@@ -238,7 +241,7 @@ export class ClusterCopies {
       const url = new URL(path, this.#urls[urlIndex]);
       try {
         await this.#verify(urlIndex);
-        return await read(await openResponse({ url, method, timeoutMs: this.#timeoutMs, body }));
+        return await read(await openResponse({ url, method, timeoutMs, body }));
       } catch (error) {
         const isLost = hasCode(error, 'SNAPSHOT_LOST') && lossesLeft-- > 0;
         if (!isLost && !isTransient(error)) throw error;
@@ -259,6 +262,6 @@ function missingOptionsError(): KvorumError {
   return new KvorumError('NOT_UPGRADED', why, fix);
 }
 
-function isTransient(error: unknown): boolean {
+export function isTransient(error: unknown): boolean {
   return !(error instanceof KvorumError) || TRANSIENT_ERRORS.includes(error.code);
 }

@@ -12,6 +12,14 @@ import { StagingArea } from './staging-area.ts';
 export const LIBRARY_BYTES_MAX = 16 * 1024 * 1024;
 const FIRST_LINE_BYTES_MAX = 1_024;
 
+export interface ReadingProgress {
+  readonly keys: number;
+  /** The bytes that were read from a file, or else the size of the staged keys. */
+  readonly bytes: number;
+  /** Undefined if the size of the source is unknown. */
+  readonly share: number | undefined;
+}
+
 export class SourceContent {
   /** The name of the source in messages. */
   name = '';
@@ -33,12 +41,15 @@ export class SourceContent {
   database: string | undefined;
   /** Whether expiries were read as times to live, which makes them inexact. */
   hasRelativeExpiries = false;
+  /** The size of all files of the source, or the number of keys of a server; 0 if unknown. */
+  readonly expected = { fileBytes: 0, keys: 0 };
   readonly #libraries = new Map<string, Buffer>();
-  readonly #onProgress: (keys: number) => void;
+  readonly #onProgress: (progress: ReadingProgress) => void;
   #libraryBytes = 0;
   #keysRead = 0;
+  #fileBytesRead = 0;
 
-  constructor(onProgress: (keys: number) => void = () => undefined) {
+  constructor(onProgress: (progress: ReadingProgress) => void = () => undefined) {
     this.#onProgress = onProgress;
   }
 
@@ -54,7 +65,12 @@ export class SourceContent {
 
   countKey(): void {
     this.#keysRead += 1;
-    this.#onProgress(this.#keysRead);
+    this.#reportProgress();
+  }
+
+  countFileBytes(bytes: number): void {
+    this.#fileBytesRead += bytes;
+    this.#reportProgress();
   }
 
   /** Adds or replaces a library. `code` is undefined if it was too long to read. */
@@ -80,5 +96,17 @@ export class SourceContent {
   deleteAllLibraries(): void {
     this.#libraries.clear();
     this.#libraryBytes = 0;
+  }
+
+  #reportProgress(): void {
+    const { expected } = this;
+    const keys = this.#keysRead;
+    const bytes = this.#fileBytesRead || this.keys.addedBytes;
+    const share = expected.keys > 0 ? keys / expected.keys : bytes / expected.fileBytes;
+    this.#onProgress({
+      keys,
+      bytes,
+      share: Number.isFinite(share) ? Math.min(1, share) : undefined,
+    });
   }
 }

@@ -46,6 +46,8 @@ export interface ListingOptions {
 }
 
 export class StagingArea {
+  /** The size of all keys, values and pages that were added, also of those that were replaced. */
+  addedBytes = 0;
   readonly #database = new TemporaryDatabase();
   /** Undefined once the keys are in the table. */
   #sorter: RecordSorter | undefined = new RecordSorter(this.#database);
@@ -62,6 +64,7 @@ export class StagingArea {
     const { key, header, value } = encodeItem(found, line);
     const position = this.#positionOf(found.keyspace, key);
     const record = { position, key: shortenKey(key), header, value };
+    this.addedBytes += key.length + value.length;
     if (this.#sorter === undefined) this.#putRow(record);
     else this.#sorter.add(record);
   }
@@ -173,12 +176,20 @@ export class StagingArea {
       read: (number) =>
         toBuffer(this.#database.query(`SELECT value ${byNumber}`, id, number)?.value),
       prefetch: () => true,
-      write: (number, page) =>
-        void this.#database.query(`REPLACE INTO pages VALUES (?, ?, ${BYTES})`, id, number, page),
+      write: (number, page) => {
+        this.addedBytes += page.length;
+        this.#database.query(`REPLACE INTO pages VALUES (?, ?, ${BYTES})`, id, number, page);
+      },
       free,
       detach: free,
       moveTo: () => true,
     };
+  }
+
+  /** Returns the size of the largest page of a collection. */
+  measureLargestPage(envelope: Buffer): number {
+    const sql = 'SELECT max(length(value)) AS bytes FROM pages WHERE collection = ?';
+    return Number(this.#database.query(sql, decodeEnvelope(envelope).id)?.bytes);
   }
 
   /** Copies the pages of a collection, and returns the envelope of the copy. */

@@ -5,13 +5,14 @@ import { badOption } from '../../../base/errors.ts';
 import { governMainHeap } from '../../../base/host/heap-governor.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
+import { ClusterCopies } from '../../admin/backup/cluster-copies.ts';
 import { fetchJson } from '../../admin/http-request.ts';
 import { requestCutover } from '../../admin/import/follow/cutover-request.ts';
 import { follow } from '../../admin/import/follow/importer.ts';
 import { type LiveSource, nameOfSource } from '../../admin/import/follow/source-primaries.ts';
 import type { FollowStatus } from '../../admin/import/follow/synchronization.ts';
 import { ImportTarget } from '../../admin/import/target/import-target.ts';
-import { formatInteger, formatKeyCount } from '../../admin/progress.ts';
+import { formatInteger, formatKeyCount, formatProgress } from '../../admin/progress.ts';
 import { durationMs } from '../../config/node-setting.ts';
 import { type KeyFlags, resolveDestination } from '../keys/key-command.ts';
 import { exitBySignal } from '../terminal/exit-code.ts';
@@ -47,6 +48,7 @@ export async function runFollow(source: LiveSource, flags: FollowFlags): Promise
       isMirror: flags.mirror === true,
       signal: stopping.signal,
       readDefinitions: () => fetchJson(flags, '/v1/keyspaces'),
+      openCluster: () => ClusterCopies.open(flags),
       onStatus: (status) => printer.show(status),
       onNote: (text) => printer.note(text),
     });
@@ -87,6 +89,7 @@ async function resolveTarget({ url }: LiveSource, flags: KeyFlags) {
 class StatusPrinter {
   readonly #style: keyof typeof STATUS_INTERVAL_MS;
   #phase: FollowStatus['phase'] | undefined;
+  #phaseStartMs = 0;
   #nextAtMs = 0;
 
   constructor({ json }: KeyFlags) {
@@ -96,9 +99,11 @@ class StatusPrinter {
 
   show(status: FollowStatus): void {
     if (status.phase === this.#phase && performance.now() < this.#nextAtMs) return;
+    if (status.phase !== this.#phase) this.#phaseStartMs = performance.now();
     this.#phase = status.phase;
     this.#nextAtMs = performance.now() + STATUS_INTERVAL_MS[this.#style];
-    const line = `${status.phase}: ${formatProgress(status)}`;
+    const seconds = (performance.now() - this.#phaseStartMs) / 1_000;
+    const line = `${status.phase}: ${formatStatus(status, seconds)}`;
     this.clear();
     if (this.#style === 'json') printJson(status);
     else if (this.#style === 'log' || status.phase === 'done') printNote(line);
@@ -115,11 +120,17 @@ class StatusPrinter {
   }
 }
 
-function formatProgress(status: FollowStatus): string {
+/** `seconds` is the time since the phase began. */
+function formatStatus(status: FollowStatus, seconds: number): string {
   const keys = formatKeyCount(status.keys);
   const commands = `${formatInteger(status.commands)} commands`;
   const lag = `lag ${(status.lagMs / 1_000).toFixed(1)} s (${formatByteSize(status.lagBytes)})`;
   if (status.phase === 'receiving') return keys;
-  if (status.phase === 'loading') return `${formatInteger(status.loadedKeys)} of ${keys}, ${lag}`;
+  if (status.phase === 'loading') {
+    const { loadedKeys, loadedBytes: bytes } = status;
+    const pace =
+      bytes > 0 ? [formatProgress({}, { share: bytes / status.bytes, bytes }, seconds)] : [];
+    return [`${formatInteger(loadedKeys)} of ${keys}`, ...pace, lag].join(', ');
+  }
   return status.phase === 'done' ? `${keys} and ${commands}` : `${commands}, ${lag}`;
 }

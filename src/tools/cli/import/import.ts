@@ -6,16 +6,16 @@
 import { type Command, Option } from 'commander';
 import { badOption } from '../../../base/errors.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
-import { type Entry, isExpiredKey } from '../../admin/entries/entry.ts';
+import { ClusterCopies } from '../../admin/backup/cluster-copies.ts';
 import { SourceContent } from '../../admin/entries/source-content.ts';
 import { readFileSource } from '../../admin/import/files/file-source.ts';
 import { type LiveSource, resolveAddress } from '../../admin/import/follow/source-primaries.ts';
 import { type NamedKey, readLiveSource } from '../../admin/import/live/redis-source.ts';
-import { prepareCollection } from '../../admin/import/target/collection-writer.ts';
-import { EntryWriter, type Outcome } from '../../admin/import/target/entry-writer.ts';
 import { ImportPlan } from '../../admin/import/target/import-plan.ts';
 import { ImportReport } from '../../admin/import/target/import-report.ts';
 import { ImportTarget } from '../../admin/import/target/import-target.ts';
+import { KeyImport } from '../../admin/import/target/key-import.ts';
+import { KeyspaceLoads } from '../../admin/import/target/keyspace-loads.ts';
 import { writeLibraries } from '../../admin/import/target/library-writer.ts';
 import { findSurplusKeys, type Surplus } from '../../admin/import/target/surplus-keys.ts';
 import { formatInteger, Progress } from '../../admin/progress.ts';
@@ -66,9 +66,15 @@ interface ImportFlags extends FollowFlags, SourceFlags {
 interface Job {
   readonly content: SourceContent;
   readonly target: ImportTarget;
+  readonly loads: KeyspaceLoads;
   readonly plan: ImportPlan;
   readonly flags: ImportFlags;
   readonly overwrites: boolean;
+}
+
+interface Written {
+  readonly report: ImportReport;
+  readonly emptyKeyspaces: ReadonlySet<string>;
 }
 
 export function defineImport(command: Command): void {
@@ -133,8 +139,11 @@ async function runImport(from: string, flags: ImportFlags): Promise<void> {
 async function importOnce(from: string, server: LiveSource | undefined, flags: ImportFlags) {
   const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
   const progress = new Progress('read');
-  const content = new SourceContent((keys) => progress.show({ keys }));
+  const content = new SourceContent((done) => progress.show(done));
   const target = new ImportTarget({ ...options, nodes });
+  const openCluster = () => ClusterCopies.open(flags);
+  const loads = new KeyspaceLoads(target, { openCluster, onNote: printNote });
+  if (!flags.check && !flags.dryRun) loads.beginEarly(keyspace ?? server?.url.database ?? '0');
   const isMirror = flags.mirror === true;
   const overwrites = flags.overwrite === true || isMirror;
   try {
@@ -157,12 +166,12 @@ async function importOnce(from: string, server: LiveSource | undefined, flags: I
     if (content.truncatedTail !== undefined) {
       content.omissions.add('truncated command or transaction', content.truncatedTail);
     }
-    const job = { content, target, plan, flags, overwrites };
+    const job = { content, target, loads, plan, flags, overwrites };
     if (flags.dryRun !== true) return await write(job);
-    const surplus = await compare(job, undefined);
+    const surplus = await compare(job);
     printDryRun({ content, plan, surplus, isMirror, isJson: flags.json === true });
   } finally {
-    await target.close();
+    await Promise.all([loads.endAll(), target.close()]);
     content.keys.close();
   }
 }
@@ -216,10 +225,10 @@ async function write(job: Job): Promise<void> {
     onSecond: exitBySignal,
   });
   try {
-    await writeKeys(job, report, progress);
+    const emptyKeyspaces = await writeKeys(job, report, progress);
     const { omissions } = content;
     const libraries = await writeLibraries(content.libraries, target, { overwrites, omissions });
-    const surplus = await compare(job, report);
+    const surplus = await compare(job, { report, emptyKeyspaces });
     report.flush();
     const style = { isMirror: flags.mirror === true, isJson: flags.json === true };
     const result = { report, libraries, seconds: progress.seconds };
@@ -232,27 +241,24 @@ async function write(job: Job): Promise<void> {
   }
 }
 
-async function writeKeys(job: Job, report: ImportReport, progress: Progress): Promise<void> {
-  const { content, target, plan, overwrites } = job;
-  const allowsLoss = job.flags.skipUnsupported === true;
-  const writer = new EntryWriter(target, { overwrites, allowsLoss });
+/** Returns the names of the keyspaces that were empty. */
+async function writeKeys(job: Job, report: ImportReport, progress: Progress) {
+  const { content, target, loads, plan, overwrites } = job;
   const total = plan.importable + plan.unsupportedKeys.count;
+  const { totalBytes } = plan;
+  const keyImport = new KeyImport({
+    staging: content.keys,
+    plan,
+    target,
+    loads,
+    overwrites,
+    allowsLoss: job.flags.skipUnsupported === true,
+    onDone: (keyspace, key, outcome) => report.add(keyspace, key, outcome),
+    onProgress: (keys, bytes) => progress.show({ keys, bytes, share: bytes / (totalBytes || 1) }),
+  });
   try {
-    for (const found of content.keys.all({ hasValues: true, isInterleaved: true })) {
-      const keyspace = plan.destinationOf(found.keyspace) ?? found.keyspace;
-      const onDone = (outcome: Outcome) => {
-        report.add(keyspace, found.key, outcome);
-        progress.show({ keys: report.done, share: Math.min(1, report.done / total) });
-      };
-      const leftOut = plan.reasonToSkip(found);
-      if (leftOut !== undefined) onDone(isExpiredKey(found, Date.now()) ? 'expired' : { leftOut });
-      else {
-        const ready =
-          'envelope' in found ? prepareCollection(content.keys, found) : (found as Entry);
-        await writer.write({ ...ready, keyspace }, onDone);
-      }
-    }
-    await writer.settled();
+    await keyImport.run();
+    return keyImport.emptyKeyspaces;
   } catch (error) {
     progress.end();
     const done = `${formatInteger(report.done)} of ${formatInteger(total)} keys are done`;
@@ -264,7 +270,7 @@ async function writeKeys(job: Job, report: ImportReport, progress: Progress): Pr
 }
 
 /** Finds the keys that only the target has. With --mirror and without --dry-run, deletes them. */
-async function compare(job: Job, report: ImportReport | undefined): Promise<Surplus | undefined> {
+async function compare(job: Job, written?: Written): Promise<Surplus | undefined> {
   const { content, target, plan, flags } = job;
   if (!job.overwrites) return undefined;
   if (plan.targetKeyspaces === undefined) {
@@ -280,6 +286,7 @@ async function compare(job: Job, report: ImportReport | undefined): Promise<Surp
     plan,
     target,
     action: deletes ? 'delete' : flags.mirror ? 'all' : 'some',
-    onKey: (keyspace, key) => report?.record(keyspace, key, { outcome }),
+    emptyKeyspaces: written?.emptyKeyspaces,
+    onKey: (keyspace, key) => written?.report.record(keyspace, key, { outcome }),
   });
 }

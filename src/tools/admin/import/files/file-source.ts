@@ -1,7 +1,7 @@
 // Reads a file, an append-only directory or standard input. The format is detected from the first
 // bytes, not from the name: a Redis file or JSON, either of them optionally gzip-compressed.
 
-import { fstatSync } from 'node:fs';
+import { fstatSync, type Stats } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -38,7 +38,7 @@ const UNSUPPORTED_FORMATS: readonly (readonly [RegExp, string, string])[] = [
  */
 export async function readFileSource(path: string, content: SourceContent): Promise<void> {
   if (path === '-') {
-    content.mayBeCutOff = !fstatSync(process.stdin.fd).isFile();
+    noteFile(fstatSync(process.stdin.fd), content);
     return readSingleFile(process.stdin, 'standard input', content);
   }
   const directory = await findAofDirectory(path);
@@ -47,7 +47,7 @@ export async function readFileSource(path: string, content: SourceContent): Prom
     throw cannotOpen(path, error);
   });
   try {
-    content.mayBeCutOff = !(await file.stat()).isFile();
+    noteFile(await file.stat(), content);
     await readSingleFile(streamOf(file), path, content);
   } finally {
     await file.close();
@@ -64,7 +64,7 @@ async function readSingleFile(
   content: SourceContent,
 ): Promise<void> {
   content.name = name;
-  const input = await openInput(stream, name);
+  const input = await openInput(countBytes(stream, content), name);
   const [, what, fix] = UNSUPPORTED_FORMATS.find(([pattern]) => pattern.test(input.head)) ?? [];
   if (what !== undefined && fix !== undefined) throw badOption(`${name} is ${what}`, fix);
   if (input.head === '') throw badOption(`${name} is empty`, FORMATS);
@@ -94,11 +94,12 @@ async function readAofDirectory(directory: AofDirectory, content: SourceContent)
         throw badOption(`cannot open ${path}, which ${manifest} lists`, fix, error);
       });
       files.push(file);
+      content.expected.fileBytes += (await file.stat()).size;
     }
     const replay = new AofReplay(content);
     for (const [index, file] of files.entries()) {
       const name = paths[index] as string;
-      const input = await openInput(streamOf(file), name);
+      const input = await openInput(countBytes(streamOf(file), content), name);
       const end = await readRedisFile(input, content, replay);
       // An empty base file in command format means an empty server, but a valid RDB file is never
       // empty.
@@ -128,6 +129,18 @@ function recordTruncation(name: string, { truncatedBytes }: RedisFileEnd, conten
   if (truncatedBytes === 0) return;
   content.truncatedTail = `the last ${formatInteger(truncatedBytes)} bytes of ${name}`;
   content.gap ??= 'its log is truncated';
+}
+
+function noteFile(stats: Stats, content: SourceContent): void {
+  content.mayBeCutOff = !stats.isFile();
+  if (stats.isFile()) content.expected.fileBytes = stats.size;
+}
+
+async function* countBytes(stream: Readable, content: SourceContent): AsyncGenerator<Buffer, void> {
+  for await (const piece of stream) {
+    content.countFileBytes(piece.length);
+    yield piece;
+  }
 }
 
 function streamOf(file: FileHandle): Readable {

@@ -14,12 +14,15 @@ export interface OpenInput {
   readonly pieces: AsyncIterable<Buffer>;
 }
 
-export async function openInput(stream: Readable, name: string): Promise<OpenInput> {
+export async function openInput(stream: AsyncIterable<Buffer>, name: string): Promise<OpenInput> {
   const raw = await readHead(reportingErrors(stream, name), name);
   return raw.head.startsWith('\x1f\x8b') ? readHead(gunzip(raw), name) : raw;
 }
 
-async function* reportingErrors(stream: Readable, name: string): AsyncGenerator<Buffer, void> {
+async function* reportingErrors(
+  stream: AsyncIterable<Buffer>,
+  name: string,
+): AsyncGenerator<Buffer, void> {
   try {
     yield* stream;
   } catch (error) {

@@ -2,6 +2,7 @@
 
 import { badOption, hasCode } from '../../../../base/errors.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
+import type { KeyspaceLoads } from '../target/keyspace-loads.ts';
 import { writeLibraries } from '../target/library-writer.ts';
 import type { BatchWriter } from './batch-writer.ts';
 import type { ExpirySchedule } from './expiry-schedule.ts';
@@ -13,6 +14,7 @@ export interface Copy {
   readonly claims: KeyspaceClaims;
   readonly schedule: ExpirySchedule;
   readonly writer: BatchWriter;
+  readonly loads: KeyspaceLoads;
   /** The keys of the snapshot until they are loaded, and the source's current libraries. */
   readonly content: SourceContent;
 }

@@ -13,6 +13,7 @@
 
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { KvorumError } from '../../../../base/errors.ts';
+import { BYTES } from '../../entries/temporary-database.ts';
 
 /** About 1,100 years, which is half of what the expiry of a field can hold. */
 export const POSTPONEMENT_MS = 2 ** 45;
@@ -41,8 +42,7 @@ const SCHEMA = `
 const MERGE = `ON CONFLICT DO UPDATE SET
   deadline = coalesce(min(deadline, excluded.deadline), deadline, excluded.deadline),
   reviewAt = coalesce(reviewAt, excluded.reviewAt)`;
-/** Some versions of Node.js bind an empty buffer as NULL. */
-const BYTES = "coalesce(?, x'')";
+const INSERT = `INSERT INTO expiries VALUES (?, ${BYTES}, ${BYTES}, ?, ?) ${MERGE}`;
 const BY_KEY = `keyspace = ? AND key = ${BYTES}`;
 const NO_FIELD = 0;
 
@@ -86,16 +86,33 @@ export class ExpirySchedule {
     return this.#firstDeadline < this.#nowMs() + CLOCK_SHARE * this.#marginMs;
   }
 
+  /** The expiries up to this time are near. */
+  get horizonMs(): number {
+    return this.#nowMs() + this.#marginMs;
+  }
+
   /** Records an expiry that is about to be written for these items. Returns the time to store. */
   add(items: readonly ExpiringItem[], expiresAt: number): number {
-    const horizon = this.#nowMs() + this.#marginMs;
-    const isNear = expiresAt <= horizon;
-    const times = isNear ? [null, horizon + this.#marginMs] : [expiresAt, null];
-    const sql = `INSERT INTO expiries VALUES (?, ${BYTES}, ${BYTES}, ?, ?) ${MERGE}`;
-    for (const item of items) this.#run(sql, ...this.#nameOf(item), ...times);
-    if (isNear) return expiresAt + POSTPONEMENT_MS;
+    const isNear = expiresAt <= this.horizonMs;
+    for (const item of items) {
+      if (isNear) this.postpone(item, expiresAt);
+      else this.watch(item, expiresAt);
+    }
+    return isNear ? expiresAt + POSTPONEMENT_MS : expiresAt;
+  }
+
+  /** Records an expiry that is stored as it is. */
+  watch(item: ExpiringItem, expiresAt: number): void {
+    this.#run(INSERT, ...this.#nameOf(item), expiresAt, null);
     this.#firstDeadline = Math.min(this.#firstDeadline, expiresAt);
-    return expiresAt;
+  }
+
+  /** Returns the time to store. An expiry that is not near is restored at the next review. */
+  postpone(item: ExpiringItem, expiresAt: number): number {
+    const { horizonMs } = this;
+    const reviewAt = expiresAt <= horizonMs ? horizonMs + this.#marginMs : 0;
+    this.#run(INSERT, ...this.#nameOf(item), null, reviewAt);
+    return expiresAt + POSTPONEMENT_MS;
   }
 
   /** Removes the row of an item. Returns whether its expiry was near. */
@@ -123,7 +140,7 @@ export class ExpirySchedule {
 
   /** Returns some items that may expire within the margin, the most urgent first. */
   listNear(): ExpiringItem[] {
-    return this.#list('deadline', this.#nowMs() + this.#marginMs);
+    return this.#list('deadline', this.horizonMs);
   }
 
   /** Returns some items whose expiry may be postponed. */

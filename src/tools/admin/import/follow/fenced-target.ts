@@ -39,6 +39,8 @@ export interface Fence {
   readonly source?: string;
   /** The names of the function libraries that came from the source, separated by spaces. */
   readonly libraries?: string;
+  /** The time of a load whose batches may be on their way. */
+  readonly load?: string;
 }
 
 export function parseHash(reply: RespValue): Record<string, string | undefined> {

@@ -34,6 +34,7 @@ import { KvorumError } from '../../../../base/errors.ts';
 import type { ClusterRequest } from '../../../client/cluster.ts';
 import { ReplyError, type RespValue } from '../../../client/reply-parser.ts';
 import { RespConnection } from '../../../client/resp-connection.ts';
+import { ClusterCopies } from '../../backup/cluster-copies.ts';
 import { KEY_BYTES_MAX } from '../../entries/entry.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import { fetchJson } from '../../http-request.ts';
@@ -92,6 +93,7 @@ async function setUp(t: TestContext, tool: SourceTool = 'valkey9') {
       expiryMarginMs,
       signal: stopping.signal,
       readDefinitions: () => fetchJson({ url: node.httpUrl, timeout: '60s' }, '/v1/keyspaces'),
+      openCluster: () => ClusterCopies.open({ url: node.httpUrl, timeout: '60s' }),
       onNote: (text) => notes.push(text),
       onStatus: ({ phase }) => phase === 'following' && following.resolve(),
     });

@@ -4,12 +4,15 @@
 //                                   └─► stream-applier ─┘      ▲
 //                                                        expiry-schedule
 //
+// A snapshot for an empty keyspace goes through snapshot-tables instead of the batch writer.
+//
 // The position in the stream lives only in this process. Whatever breaks the chain, such as a
 // restart, is repaired in one way: by a new snapshot. docs/internals/data-transfer.md says why.
 
 import { badOption, messageOf } from '../../../../base/errors.ts';
 import type { ListResponse } from '../../../../server/api/keyspaces.ts';
 import type { ImportTarget } from '../target/import-target.ts';
+import { KeyspaceLoads, type LoadOptions } from '../target/keyspace-loads.ts';
 import { ExpirySchedule } from './expiry-schedule.ts';
 import { FencedTarget } from './fenced-target.ts';
 import { RETRY_PAUSE_MS, SnapshotNeeded } from './interruptions.ts';
@@ -22,6 +25,7 @@ const SNAPSHOT_PAUSE_MS_MAX = 60_000;
 
 export interface FollowOptions
   extends Pick<ClaimOptions, 'home' | 'isMirror'>,
+    Pick<LoadOptions, 'openCluster'>,
     Pick<SynchronizationOptions, 'source' | 'signal' | 'onNote' | 'onStatus'> {
   readonly expiryMarginMs: number;
   readDefinitions(): Promise<ListResponse>;
@@ -44,9 +48,11 @@ export async function follow(clients: ImportTarget, options: FollowOptions): Pro
   const claims = new KeyspaceClaims(target, { ...options, ...scope, definitions });
   await claims.claimFirst(listed);
   const schedule = new ExpirySchedule(options.expiryMarginMs, await readClock(target, home));
+  const loads = new KeyspaceLoads(clients, options);
   try {
-    await synchronizeUntilCutover({ ...options, primaries, target, claims, schedule });
+    await synchronizeUntilCutover({ ...options, primaries, target, claims, schedule, loads });
   } finally {
+    await loads.endAll();
     schedule.close();
   }
 }

@@ -1,7 +1,7 @@
 // The ways in which following is interrupted: by a failure that passes, by a gap that a new
 // snapshot closes, or by something that cannot be followed.
 
-import { badOption, type ErrorCode, hasCode, type KvorumError } from '../../../../base/errors.ts';
+import { badOption, type ErrorCode, hasCode, KvorumError } from '../../../../base/errors.ts';
 
 const TRANSIENT_CODES: readonly ErrorCode[] = [
   'INDETERMINATE',
@@ -26,4 +26,9 @@ export function reshardingError(evidence: string): KvorumError {
     `the source is being resharded (${evidence}), and a key that moves looks like a deleted key`,
     'Let the resharding finish, and start this command again.',
   );
+}
+
+export function tooLargeError(message: string): KvorumError {
+  const fix = 'Raise the object-max of the keyspace, or delete the key, and start again.';
+  return new KvorumError('VALUE_TOO_LARGE', message, fix);
 }

@@ -4,7 +4,7 @@
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises';
 import { badBytes } from '../../../../base/bytes.ts';
 import { COLLECTION_TRAITS } from '../../../../base/data-types.ts';
-import { badOption, hasCode, KvorumError } from '../../../../base/errors.ts';
+import { badOption, hasCode } from '../../../../base/errors.ts';
 import {
   BATCH_LIMITS,
   batchesOf,
@@ -23,18 +23,21 @@ import {
   type MovedValue,
 } from '../../entries/entry.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
+import type { StagedItem } from '../../entries/staged-item.ts';
 import { readRdb } from '../files/rdb-reader.ts';
 import {
   prepareCollection,
   type ReadyCollection,
   writeCollection,
 } from '../target/collection-writer.ts';
+import type { SourceSize } from '../target/keyspace-loads.ts';
 import { type Copy, copyLibraries, refuseOmissions } from './copy.ts';
 import type { ExpiringItem } from './expiry-schedule.ts';
 import { isOwnKey } from './fenced-target.ts';
-import { SnapshotNeeded } from './interruptions.ts';
+import { SnapshotNeeded, tooLargeError } from './interruptions.ts';
 import { hasKeys } from './keyspace-claims.ts';
 import type { ReplicaLink } from './replica-link.ts';
+import { endRecordedLoad, SnapshotTables } from './snapshot-tables.ts';
 import { ALL_SLOTS } from './source-primaries.ts';
 import { expiryCommand, translateDump } from './translate-command.ts';
 
@@ -60,40 +63,63 @@ export async function stageSnapshot(
   link.snapshot.close();
 }
 
+export interface SnapshotProgress {
+  /** The keys of the snapshot, as far as it has been received. */
+  readonly keys: number;
+  readonly loadedKeys: number;
+  /** The size of the keys and values; 0 until the whole snapshot has been received. */
+  readonly bytes: number;
+  readonly loadedBytes: number;
+}
+
 export async function loadSnapshot(
   copy: Copy,
-  onProgress: (loaded: number, total: number) => void,
+  onProgress: (progress: SnapshotProgress) => void,
 ): Promise<void> {
-  const { claims, content } = copy;
-  const total = await countKeys(copy);
+  const { claims, content, target } = copy;
+  const { keys, bytes } = await countKeys(copy);
   refuseOmissions(content);
-  onProgress(0, total);
-  await claims.claim(content.keys.keyspaces().flatMap((each) => claims.keyspaceOf(each) ?? []));
-  if (total === 0) await refuseToEmpty(copy);
+  let loadedKeys = 0;
+  let loadedBytes = 0;
+  onProgress({ keys, loadedKeys, bytes, loadedBytes });
+  const onKey = ({ sizeBytes }: StagedItem) => {
+    loadedKeys += 1;
+    loadedBytes += sizeBytes;
+    onProgress({ keys, loadedKeys, bytes, loadedBytes });
+  };
+  const databases = content.keys.keyspaces();
+  await claims.claim(databases.flatMap((each) => claims.keyspaceOf(each) ?? []));
+  for (const keyspace of target.keyspaces) await endRecordedLoad(copy, keyspace);
+  if (keys === 0) await refuseToEmpty(copy);
   await deleteSurplusKeys(copy);
   await copyLibraries(copy);
   try {
-    await writeKeys(copy, (loaded) => onProgress(loaded, total));
+    for (const database of databases) {
+      const remaining = { keys: keys - loadedKeys, bytes: bytes - loadedBytes };
+      await writeDatabase(copy, { database, remaining, onKey });
+    }
   } catch (error) {
     // The next snapshot would exceed the same limit.
     if (!(error instanceof SnapshotNeeded && hasCode(error.cause, 'VALUE_TOO_LARGE'))) throw error;
-    const fix = 'Raise the object-max of the keyspace, or delete the key, and start again.';
-    throw new KvorumError('VALUE_TOO_LARGE', error.message, fix);
+    throw tooLargeError(error.message);
   }
 }
 
 /** Counts the keys of the followed databases, and records the unsupported keys as omissions. */
-async function countKeys({ claims, content }: Copy): Promise<number> {
-  let count = 0;
+async function countKeys({ claims, content }: Copy): Promise<SourceSize> {
+  const total = { keys: 0, bytes: 0 };
   let visited = 0;
   for (const found of content.keys.all({ hasValues: false })) {
     if (++visited % KEYS_PER_TICK === 0) await nextTick();
     if (claims.keyspaceOf(found.keyspace) === undefined || isOwnKey(found.key)) continue;
     if (isUnsupportedKey(found)) content.omissions.add(found.misfit, found.key);
     else if (found.key.length > KEY_BYTES_MAX) content.omissions.add(LONG_KEY, found.key);
-    else count += 1;
+    else {
+      total.keys += 1;
+      total.bytes += found.sizeBytes;
+    }
   }
-  return count;
+  return total;
 }
 
 /** If the source has restarted without its data, the copy may be all that is left. */
@@ -115,20 +141,39 @@ async function deleteSurplusKeys({ content, target, writer }: Copy): Promise<voi
   }
 }
 
+interface DatabaseOptions {
+  readonly database: string;
+  /** The size of this database and of those that follow. */
+  readonly remaining: SourceSize;
+  onKey(found: StagedItem): void;
+}
+
 /** Expired keys are written too, because the stream may extend them. */
-async function writeKeys(copy: Copy, onProgress: (loaded: number) => void): Promise<void> {
-  const { claims, content, writer } = copy;
-  let loaded = 0;
+async function writeDatabase(copy: Copy, options: DatabaseOptions): Promise<void> {
+  const { claims, content, target, writer } = copy;
+  const keyspace = claims.keyspaceOf(options.database);
+  if (keyspace === undefined) return;
+  const isEmpty = !(await hasKeys(target, keyspace));
+  const tables = isEmpty
+    ? await SnapshotTables.begin(copy, keyspace, options.remaining)
+    : undefined;
   let visited = 0;
-  for (const found of content.keys.all({ hasValues: true })) {
-    if (++visited % KEYS_PER_TICK === 0) await Promise.all([writer.flush(), nextTick()]);
-    const keyspace = claims.keyspaceOf(found.keyspace);
-    if (keyspace === undefined || isUnsupportedKey(found) || isOwnKey(found.key)) continue;
-    if (isEntry(found)) addString(copy, { ...found, keyspace });
-    else await addCollection(copy, prepareCollection(content.keys, { ...found, keyspace }));
-    if (writer.isFull) await writer.flush();
-    onProgress(++loaded);
+  try {
+    for (const found of content.keys.all({ keyspace: options.database, hasValues: true })) {
+      if (++visited % KEYS_PER_TICK === 0) await Promise.all([writer.flush(), nextTick()]);
+      if (isUnsupportedKey(found) || isOwnKey(found.key)) continue;
+      if (!tables?.tryAdd(found)) {
+        if (isEntry(found)) addString(copy, { ...found, keyspace });
+        else await addCollection(copy, prepareCollection(content.keys, { ...found, keyspace }));
+        if (writer.isFull) await writer.flush();
+      } else if (tables.isFull) await tables.flush();
+      options.onKey(found);
+    }
+    await tables?.settle();
+  } finally {
+    await tables?.end();
   }
+  await endRecordedLoad(copy, keyspace);
   await writer.flush();
 }
 

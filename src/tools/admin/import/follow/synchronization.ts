@@ -15,7 +15,7 @@ import type { Copy } from './copy.ts';
 import { answerCommands, DONE, findRequest } from './cutover-request.ts';
 import { isTransient, reshardingError, SnapshotNeeded } from './interruptions.ts';
 import { HEARTBEAT_MS, hasKeys } from './keyspace-claims.ts';
-import { loadSnapshot, stageSnapshot } from './load-snapshot.ts';
+import { loadSnapshot, type SnapshotProgress, stageSnapshot } from './load-snapshot.ts';
 import { ReplicaLink } from './replica-link.ts';
 import type { LiveSource, Primary, SourcePrimaries } from './source-primaries.ts';
 import { StreamApplier } from './stream-applier.ts';
@@ -29,11 +29,8 @@ const QUIET_MS = 500;
 const STILL_WRITTEN = 'clients are still writing to the source';
 const NOT_CONNECTED = 'a primary of the source cannot be reached, and may have further writes';
 
-export interface FollowStatus {
+export interface FollowStatus extends SnapshotProgress {
   readonly phase: 'receiving' | 'loading' | 'following' | 'reconnecting' | 'cutover' | 'done';
-  /** The keys of the snapshot, as far as it has been received. */
-  readonly keys: number;
-  readonly loadedKeys: number;
   /** The commands since the snapshot. */
   readonly commands: number;
   /** The size of the received commands that are not applied yet, and the age of the oldest. */
@@ -41,7 +38,8 @@ export interface FollowStatus {
   readonly lagMs: number;
 }
 
-export interface SynchronizationOptions extends Pick<Copy, 'target' | 'claims' | 'schedule'> {
+export interface SynchronizationOptions
+  extends Pick<Copy, 'target' | 'claims' | 'schedule' | 'loads'> {
   readonly source: LiveSource;
   readonly primaries: SourcePrimaries;
   readonly home: string;
@@ -58,20 +56,19 @@ export class Synchronization {
   readonly #copy: Copy;
   #appliers: readonly StreamApplier[] = [];
   #phase: FollowStatus['phase'] = 'receiving';
-  #keys = 0;
-  #loadedKeys = 0;
+  #progress: SnapshotProgress = { keys: 0, loadedKeys: 0, bytes: 0, loadedBytes: 0 };
 
   constructor(options: SynchronizationOptions) {
-    const { target, claims, schedule, onNote } = options;
+    const { target, claims, schedule, loads, onNote } = options;
     this.#options = options;
     this.#signal = AbortSignal.any([options.signal, this.#ending.signal]);
     setMaxListeners(0, this.#signal);
     const writer = new BatchWriter({ target, schedule, onNote, signal: this.#signal });
-    const content = new SourceContent((keys) => {
-      this.#keys = keys;
+    const content = new SourceContent(({ keys }) => {
+      this.#progress = { keys, loadedKeys: 0, bytes: 0, loadedBytes: 0 };
     });
     content.database = options.source.url.database;
-    this.#copy = { target, claims, schedule, writer, content };
+    this.#copy = { target, claims, schedule, loads, writer, content };
   }
 
   /** Begins after a pause, and resolves after the cutover. */
@@ -133,10 +130,9 @@ export class Synchronization {
     for (const { shard } of this.#appliers) {
       await stageSnapshot(shard.link, this.#copy.content, signal);
     }
-    await loadSnapshot(this.#copy, (loaded, total) => {
-      this.#keys = total;
-      this.#loadedKeys = loaded;
-      if (loaded === 0) this.#report('loading');
+    await loadSnapshot(this.#copy, (progress) => {
+      this.#progress = progress;
+      if (progress.loadedKeys === 0) this.#report('loading');
     });
   }
 
@@ -246,8 +242,7 @@ export class Synchronization {
 
   #report(phase: FollowStatus['phase']): void {
     this.#phase = phase;
-    const counts = { keys: this.#keys, loadedKeys: this.#loadedKeys };
-    const status = { phase, ...counts, commands: 0, lagBytes: 0, lagMs: 0 };
+    const status = { phase, ...this.#progress, commands: 0, lagBytes: 0, lagMs: 0 };
     for (const { shard, commands, appliedOffset } of this.#appliers) {
       status.commands += commands;
       if (phase === 'done') continue;

@@ -22,7 +22,7 @@ import { parseSourceUrl } from './source-url.ts';
 
 /** Reads a live source. `afterFirstKey` runs while the import is paused. */
 async function read(url: string, options: { afterFirstKey?: () => void; tls?: TlsTrust } = {}) {
-  const content = new SourceContent((keys) => keys === 1 && options.afterFirstKey?.());
+  const content = new SourceContent(({ keys }) => keys === 1 && options.afterFirstKey?.());
   try {
     await readLiveSource(parseSourceUrl(url), content, { tls: options.tls, timeoutMs: 60_000 });
     return { content, listing: listStaged(content.keys) };

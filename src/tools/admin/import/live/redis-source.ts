@@ -115,6 +115,12 @@ class LiveReader {
   }
 
   async #readServers(addresses: readonly Address[], which: 'all' | 'missing'): Promise<void> {
+    for (const address of which === 'all' ? addresses : []) {
+      this.#content.expected.keys += countKeys(
+        await this.#readInfo(address),
+        this.#content.database,
+      );
+    }
     for (const address of addresses) {
       const info = await this.#readInfo(address);
       this.#checkRole(address, info);
@@ -294,6 +300,13 @@ class LiveReader {
     this.#content.hasRelativeExpiries ||= !isAbsolute;
     return ms < 0 ? 0 : clampExpiry(isAbsolute ? ms : Date.now() + ms);
   }
+}
+
+/** Returns the number of keys that INFO shows in one database, or in all. */
+function countKeys(info: string, database: string | undefined): number {
+  const rows = [...info.matchAll(/^db(\d+):keys=(\d+)/gm)];
+  const counted = rows.filter(([, number]) => database === undefined || number === database);
+  return counted.reduce((sum, [, , keys]) => sum + Number(keys), 0);
 }
 
 export function refuseOtherServers(address: Address, info: string): void {

@@ -7,7 +7,6 @@ import { redisNameOf } from '../../../../base/data-types.ts';
 import { hasCode, KvorumError } from '../../../../base/errors.ts';
 import { slotOf } from '../../../../dynamo/ring/slot.ts';
 import {
-  batchesOf,
   type CollectionPart,
   isLivePart,
   partBytes,
@@ -69,11 +68,20 @@ export function prepareParts(
   { keyspace, key, type, expiresAt }: Omit<StagedCollection, 'envelope'>,
   parts: ReadyCollection['parts'],
 ): ReadyCollection {
-  const [first = []] = batchesOf(parts(), RESTORED_MAX);
-  const bytes = first.reduce((sum, part) => sum + partBytes(part), 0);
-  const isSmall = first.length < RESTORED_MAX.count && bytes < RESTORED_MAX.bytes;
-  const dump = isSmall ? finish(dumpOfCollection(type, first)) : undefined;
+  const small = listPartsIfSmall(parts());
+  const dump = small && finish(dumpOfCollection(type, small));
   return { keyspace, key, type, expiresAt, dump, bytes: dump?.length ?? LARGE_BYTES, parts };
+}
+
+/** Returns undefined if the collection is too large to be written in one piece. */
+export function listPartsIfSmall(parts: Iterable<CollectionPart>): CollectionPart[] | undefined {
+  const listed: CollectionPart[] = [];
+  let bytes = 0;
+  for (const part of parts) {
+    bytes += partBytes(part);
+    if (listed.push(part) >= RESTORED_MAX.count || bytes >= RESTORED_MAX.bytes) return undefined;
+  }
+  return listed;
 }
 
 /** Returns `same` if the key has the same content already, whatever its expiry. */

@@ -35,13 +35,16 @@ const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024;
  * network delay.
  */
 const EXPIRY_TOLERANCE_MS = 1_000;
-const SIBLINGS_DROPPED = {
-  leftOut: 'siblings of a key whose keyspace keeps only the newest value',
-};
-/** Maps the error codes of keyspace limits to the reason for leaving a key out. */
-const REFUSALS = new Map([
-  ['VALUE_TOO_LARGE', 'value over the object-max of its keyspace'],
-  ['TOO_MANY_SIBLINGS', 'key over the siblings-max of its keyspace'],
+/** The outcomes for keys that a keyspace cannot store as they are. */
+export const LEFT_OUT = {
+  siblingsDropped: { leftOut: 'siblings of a key whose keyspace keeps only the newest value' },
+  tooLarge: { leftOut: 'value over the object-max of its keyspace' },
+  tooManySiblings: { leftOut: 'key over the siblings-max of its keyspace' },
+} as const;
+/** Maps the error codes of keyspace limits to their outcomes. */
+const REFUSALS = new Map<string, Outcome>([
+  ['VALUE_TOO_LARGE', LEFT_OUT.tooLarge],
+  ['TOO_MANY_SIBLINGS', LEFT_OUT.tooManySiblings],
 ]);
 
 /**
@@ -54,7 +57,7 @@ return redis.call('APPEND', KEYS[1], ARGV[2])`;
 
 type KeyName = Pick<Entry, 'keyspace' | 'key'>;
 
-interface WriterOptions {
+export interface WriterOptions {
   readonly overwrites: boolean;
   /** Whether a collection is written although the target cannot store all its details. */
   readonly allowsLoss: boolean;
@@ -130,8 +133,8 @@ export class EntryWriter {
         return isRetry && outcome === 'same' ? 'written' : outcome;
       });
     } catch (error) {
-      const leftOut = error instanceof KvorumError ? REFUSALS.get(error.code) : undefined;
-      if (leftOut !== undefined) return { leftOut };
+      const refusal = error instanceof KvorumError ? REFUSALS.get(error.code) : undefined;
+      if (refusal !== undefined) return refusal;
       // The target has a collection under the key of a string.
       if (isWrongType(error)) return 'kept';
       throw withKeyName(error, entry.key);
@@ -205,7 +208,7 @@ export class EntryWriter {
     const before = await this.#readSiblings(entry);
     if (before === undefined) {
       const outcome = await this.#storeOne(entry, values[0] as MovedValue);
-      return outcome === 'kept' ? outcome : SIBLINGS_DROPPED;
+      return outcome === 'kept' ? outcome : LEFT_OUT.siblingsDropped;
     }
     const wanted = values.map(({ value }) => value);
     const isOurs = includesAll(wanted, before.values);
@@ -218,7 +221,7 @@ export class EntryWriter {
     }
     const after = (await this.#readSiblings(entry)) as Read;
     const areAllThere = after.mergedFrom !== undefined || includesAll(after.values, wanted);
-    return areAllThere ? 'written' : SIBLINGS_DROPPED;
+    return areAllThere ? 'written' : LEFT_OUT.siblingsDropped;
   }
 
   /** Reads the siblings of a key. Returns undefined if the target is a Redis server. */

@@ -1,5 +1,6 @@
 // Decides, before the first write, where each key of a source goes and which keys are left out.
 
+import { setImmediate as nextTick } from 'node:timers/promises';
 import type { CollectionType } from '../../../../base/data-types.ts';
 import { badOption, hasCode, KvorumError } from '../../../../base/errors.ts';
 import {
@@ -17,6 +18,9 @@ import { prepareCollection } from './collection-writer.ts';
 import type { ImportTarget } from './import-target.ts';
 import { TargetFeatures } from './target-features.ts';
 
+/** Sockets and timers get a turn after this many keys. */
+const KEYS_PER_TICK = 50_000;
+
 export interface PlanOptions {
   /** The target keyspace for all keys; undefined if each key goes to the keyspace that it names. */
   readonly keyspace: string | undefined;
@@ -31,8 +35,8 @@ export class ImportPlan {
   targetKeyspaces: readonly ListedKeyspace[] | undefined;
   /** Maps each source keyspace to its number of importable keys. */
   readonly counts = new Map<string, number>();
-  /** The size of all keys and values of the source. */
-  bytes = 0;
+  /** Maps each source keyspace to the size of all its keys and values. */
+  readonly bytes = new Map<string, number>();
   /** The keys that cannot be imported. */
   readonly unsupportedKeys = new Omissions();
   /** The importable keys that would lose a detail; filled by findPartialKeys(). */
@@ -56,9 +60,11 @@ export class ImportPlan {
     await plan.#route(content, target, options);
     plan.#refuseCollisions(content);
     const nowMs = Date.now();
+    let visited = 0;
     for (const found of content.keys.all({ hasValues: false })) {
+      if (++visited % KEYS_PER_TICK === 0) await nextTick();
       const { keyspace, key } = found;
-      plan.bytes += found.sizeBytes;
+      plan.bytes.set(keyspace, (plan.bytes.get(keyspace) ?? 0) + found.sizeBytes);
       if ('envelope' in found) plan.#types.add(found.type);
       const reason = plan.reasonToSkip(found);
       if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
@@ -69,6 +75,10 @@ export class ImportPlan {
 
   get importable(): number {
     return [...this.counts.values()].reduce((sum, count) => sum + count, 0);
+  }
+
+  get totalBytes(): number {
+    return [...this.bytes.values()].reduce((sum, bytes) => sum + bytes, 0);
   }
 
   destinationOf(keyspace: string): string | undefined {

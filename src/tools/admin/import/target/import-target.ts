@@ -70,6 +70,18 @@ export class ImportTarget {
     }
   }
 
+  /** Whether the target lacks the commands of Kvorum. No keyspace needs to be open. */
+  async isRedis(): Promise<boolean> {
+    try {
+      await listKeyspaces({ ...this.#options, keyspace: '0' });
+      return false;
+    } catch (error) {
+      if (isUnknownCommand(error)) return true;
+      if (hasCode(error, 'NOT_PERMITTED')) return false;
+      throw error;
+    }
+  }
+
   async close(): Promise<void> {
     await Promise.all([...this.#clients.values()].flat().map((client) => client.close()));
   }

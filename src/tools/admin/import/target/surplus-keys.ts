@@ -21,6 +21,8 @@ export interface SurplusOptions {
    * `some` counts up to a limit, `all` counts without a limit, and `delete` also deletes the keys.
    */
   readonly action: 'some' | 'all' | 'delete';
+  /** The keyspaces that were empty when the import began, whose other keys are all new. */
+  readonly emptyKeyspaces: ReadonlySet<string> | undefined;
   /** Called for each key, after its deletion. */
   readonly onKey: (keyspace: string, key: Buffer) => void;
 }
@@ -37,6 +39,7 @@ export async function findSurplusKeys(options: SurplusOptions): Promise<Surplus>
   const { content, plan, target, action, onKey } = options;
   const keys = new Omissions();
   for (const [keyspace, sources] of plan.sources) {
+    if (options.emptyKeyspaces?.has(keyspace)) continue;
     await target.open(keyspace);
     // A string in the target is outdated if the source has another type under its key.
     const isInSource = (key: Buffer) => {

@@ -1,0 +1,28 @@
+// The bodies of the routes through which imports and restores load tables.
+
+import Type from 'typebox';
+import { boolean, integer, type Json, number, optional, text } from './schema.ts';
+
+const BegunLoad = Type.Object({
+  time: integer('Identifies the load. Writes and deletes after this time win against its keys.'),
+  name: text('The name of the keyspace.'),
+  keys: integer('The keys that the keyspace has on its fullest node.'),
+  fromSlot: integer('All slots from this slot on are empty.'),
+  sizeLimitBytes: integer('The size limit of the keyspace, or 0. A load does not check it.'),
+  usedBytes: number('What counts toward that limit.'),
+  acceptsStoredFormats: boolean('Whether the user may send pages and the items of backups.'),
+});
+export type BegunLoad = Json<typeof BegunLoad>;
+
+export const LoadResponse = Type.Object({
+  load: optional(BegunLoad),
+  refusal: optional(text('Why no load has begun, so that the keys must be written one by one.')),
+});
+export type LoadResponse = Json<typeof LoadResponse>;
+
+export const BatchResponse = Type.Object({
+  keys: integer('The keys in the batch.'),
+  exceptions: Type.Array(Type.Array(Type.Unknown()), {
+    description: 'The index and the reason for each key that was not written as it was sent.',
+  }),
+});

@@ -1,0 +1,133 @@
+// Gathers the entries of a load in batches, and sends a few batches at a time. Adding an entry is
+// synchronous, because a promise for each key would cost more than encoding it:
+//
+//   sender.addStrings(key, values);
+//   if (sender.isFull) await sender.flush();
+
+import { setImmediate as nextTick } from 'node:timers/promises';
+import type { Slot } from '../../../base/ids.ts';
+import {
+  BATCH_TARGET,
+  type BatchResult,
+  BatchWriter,
+  type LoadedPayload,
+  type LoadedString,
+} from '../../../cluster/keyspace/load/load-batch.ts';
+import type { Chunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+
+/** A node builds the table of one batch while the next batch arrives. */
+const IN_FLIGHT_MAX = 2;
+/** The sockets and timers get a turn whenever a batch has grown by this much. */
+const TURN_BYTES = 256 * 1024;
+
+export interface SenderOptions {
+  /** Resolves when the batch is durable. */
+  send(batch: Buffer): Promise<BatchResult>;
+  /** Called for each batch, in their order. */
+  onResult(result: BatchResult, batch: Buffer): void;
+  /** The size at which a batch ends. */
+  readonly target?: { readonly bytes: number; readonly keys: number };
+}
+
+interface Batch {
+  readonly bytes: Buffer;
+  /** Whether it has chunks of a collection that began in an earlier batch. */
+  readonly isContinuation: boolean;
+}
+
+export class BatchSender {
+  readonly #options: SenderOptions;
+  readonly #writer = new BatchWriter();
+  readonly #unsent: Batch[] = [];
+  readonly #inFlight: { readonly batch: Buffer; readonly result: Promise<BatchResult> }[] = [];
+  #keys = 0;
+  #lastSlot = 0;
+  #isContinuation = false;
+  #turnAtBytes = TURN_BYTES;
+  readonly #abandonment = new AbortController();
+
+  constructor(options: SenderOptions) {
+    this.#options = options;
+  }
+
+  /** Whether flush() must be awaited before more is added. */
+  get isFull(): boolean {
+    return this.#unsent.length > 0 || this.#writer.length >= this.#turnAtBytes;
+  }
+
+  addStrings(key: Buffer, strings: readonly LoadedString[], slot = slotOf(key)): void {
+    this.#prepareFor(slot);
+    this.#writer.addStrings(key, strings, slot);
+  }
+
+  addPayload(key: Buffer, collection: LoadedPayload, slot = slotOf(key)): void {
+    this.#prepareFor(slot);
+    this.#writer.addPayload(key, collection, slot);
+  }
+
+  addSavedItems(slot: Slot, items: Buffer): void {
+    this.#prepareFor(slot);
+    this.#writer.addSavedItems(slot, items);
+  }
+
+  /** The chunks of a collection must follow each other. */
+  addChunk(chunk: Chunk): void {
+    this.#prepareFor(slotOf(chunk.key));
+    if (this.#writer.length === 0) this.#isContinuation = !chunk.isFirst;
+    this.#writer.addChunk(chunk);
+  }
+
+  /** Starts to send the complete batches. Rejects if an earlier batch has failed. */
+  async flush(): Promise<void> {
+    for (const { bytes: batch, isContinuation } of this.#unsent.splice(0)) {
+      await this.#receiveUntil(isContinuation ? 0 : IN_FLIGHT_MAX - 1);
+      const result = this.#options.send(batch);
+      // A failure is reported when the result is awaited.
+      result.catch(() => undefined);
+      this.#inFlight.push({ batch, result });
+    }
+    this.#turnAtBytes = this.#writer.length + TURN_BYTES;
+    await nextTick();
+    this.#abandonment.signal.throwIfAborted();
+  }
+
+  /** Resolves when all that was added is durable. More may be added afterwards. */
+  async settle(): Promise<void> {
+    this.#endBatch();
+    await this.flush();
+    await this.#receiveUntil(0);
+  }
+
+  /** Resolves when no batch is in flight, whatever their outcome. A running flush() rejects. */
+  async abandon(): Promise<void> {
+    this.#abandonment.abort();
+    await Promise.allSettled(this.#inFlight.map(({ result }) => result));
+  }
+
+  #prepareFor(slot: Slot): void {
+    const { bytes, keys } = this.#options.target ?? BATCH_TARGET;
+    if (slot < this.#lastSlot || this.#writer.length >= bytes || this.#keys >= keys) {
+      this.#endBatch();
+    }
+    this.#lastSlot = slot;
+    this.#keys += 1;
+  }
+
+  #endBatch(): void {
+    if (this.#writer.length === 0) return;
+    this.#unsent.push({ bytes: this.#writer.take(), isContinuation: this.#isContinuation });
+    this.#keys = 0;
+    this.#isContinuation = false;
+  }
+
+  async #receiveUntil(inFlightMax: number): Promise<void> {
+    while (this.#inFlight.length > inFlightMax) {
+      const { batch, result } = this.#inFlight[0]!;
+      const received = await result;
+      this.#abandonment.signal.throwIfAborted();
+      this.#inFlight.shift();
+      this.#options.onResult(received, batch);
+    }
+  }
+}
