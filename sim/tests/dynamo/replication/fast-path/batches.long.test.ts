@@ -254,7 +254,7 @@ test('a read sees the previous put of its pipeline, even if the put is retried',
 
 test('the last of several puts in a pipeline wins, even if all are retried', async () => {
   const world = new SimWorld(5);
-  const cluster = await readyCluster(world, 3, STRICT);
+  const cluster = await readyCluster(world);
   // n1 receives n2's writes late, and n1's clock is behind.
   world.node('n2').quartz.setSkew(30_000);
   world.network.setLink('n2', 'n1', { delayMsMin: 20 });
@@ -357,7 +357,7 @@ for (const isRepeated of [false, true]) {
 
 test('a batched read is as fresh as an unbatched read', async () => {
   const world = new SimWorld(3);
-  const cluster = await readyCluster(world);
+  const cluster = await readyCluster(world, 3, STRICT);
   // n1 receives n2's writes late.
   world.network.setLink('n2', 'n1', { delayMsMin: 50 });
   for (let i = 0; i < 20; i++) {

@@ -13,7 +13,7 @@ import { PipelineClient } from '../../../../workloads/pipeline-client.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
 const CLIENTS = 6;
-const PIPELINES = 200;
+const PIPELINES = 320;
 
 /**
  * Repeatedly skews a clock and slows a link, and occasionally crashes a node or cuts a link for a
