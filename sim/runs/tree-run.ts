@@ -1,6 +1,7 @@
-// A simulation run for the storage of collections: the workloads of tree-workload.ts and
-// queue-workload.ts in keyspaces of all kinds, under random faults and membership changes. At rest,
-// every disk must have exactly the pages that its heads refer to (oracles/page-oracle.ts).
+// A simulation run for the storage of collections: the workloads of tree-workload.ts,
+// queue-workload.ts and document-workload.ts in keyspaces of all kinds, under random faults and
+// membership changes. At rest, every disk must have exactly the pages that its heads refer to
+// (oracles/page-oracle.ts).
 
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
@@ -12,6 +13,7 @@ import { Faults } from '../faults/faults.ts';
 import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { History } from '../oracles/history.ts';
 import { checkPages } from '../oracles/page-oracle.ts';
+import { DocumentWorkload } from '../workloads/document-workload.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { QueueWorkload } from '../workloads/queue-workload.ts';
 import { TreeWorkload } from '../workloads/tree-workload.ts';
@@ -71,6 +73,7 @@ export async function runTrees(seed: number, options: TreeRunOptions = {}): Prom
   const pickDatabase = () => random.pick([...keyspaces, DEFAULT_KEYSPACE]).number;
   const workload = new TreeWorkload(cluster, pickDatabase(), isSpread);
   const queues = new QueueWorkload(cluster, pickDatabase(), isSpread);
+  const documents = new DocumentWorkload(cluster, pickDatabase(), isSpread);
   const findings: string[] = [];
   try {
     if (isSpread) await decideFirstTopology(cluster);
@@ -79,21 +82,28 @@ export async function runTrees(seed: number, options: TreeRunOptions = {}): Prom
     if (isSpread) aimAtCommits(world, faults);
     const endMs = world.nowMs + faultsMs;
     const stopping = world.sleep(faultsMs).then(() => faults.stop());
-    const running = [workload, queues].map((each) => each.run(() => world.nowMs >= endMs));
+    const running = [workload, queues, documents].map((each) =>
+      each.run(() => world.nowMs >= endMs),
+    );
     await world.settle(Promise.all([...running, stopping]));
     const nodes = { world, cluster, history, names: cluster.names };
     await waitForRecovery(nodes);
     await faults.moves.settle();
     await waitUntilRebuilt(nodes);
     await sendDueRequests(cluster, progress, [workload]);
-    await world.settle(Promise.all([workload.check(), queues.check()]));
+    await world.settle(Promise.all([workload.check(), queues.check(), documents.check()]));
     findings.push(...(await findLeftovers(cluster)), ...(await checkPagesAtRest(cluster)));
     await world.settle(cluster.closeAll());
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
   findings.push(...workload.findings, ...history.violations, ...cluster.topologyHistory.violations);
-  findings.push(...queues.findings, ...progress.findings(), ...listSpreadFindings());
+  findings.push(
+    ...queues.findings,
+    ...documents.findings,
+    ...progress.findings(),
+    ...listSpreadFindings(),
+  );
   const { operations } = workload;
   return {
     ...{ seed, hash: world.traceHash(), faultProfile: describeFaults(profile), findings },

@@ -21,10 +21,13 @@
 // overwrites a key, and the extent `missing` writes it if it is absent.
 
 import { ByteReader } from '../../../base/bytes.ts';
+import { isSingleValueType, SINGLE_VALUE_TRAITS } from '../../../base/data-types.ts';
+import { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Glob } from '../../../base/glob.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { formatRelease } from '../../../base/release.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
@@ -41,6 +44,7 @@ import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import type { WriteRequest } from '../../../dynamo/protocol/request.ts';
 import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { readPart, type SlotPart } from '../slot-reads/slot-part.ts';
 import type { SavedKey } from './restore-batches.ts';
@@ -145,7 +149,7 @@ export class Restorer {
     const at = { keyspace: request.keyspace, slot: slotOf(chunk.key), key: chunk.key };
     const state = chunk.isLast ? classifyLastChunk(chunk, this.#view.wallMs()) : 'live';
     if (state === 'live') {
-      return (await this.#writes.load(at, toLoadTask(request, chunk))) ? 'written' : 'left';
+      return (await this.#writes.load(at, this.#toLoadTask(request, chunk))) ? 'written' : 'left';
     }
     const present = await this.#copies.readObject(at);
     return await this.#restoreAbsence(request, { at, present }, state);
@@ -250,7 +254,7 @@ export class Restorer {
     if (value?.isCollection) {
       const chunk = { key: at.key, token: 0, isFirst: true, isLast: true, pages: [], value };
       if (isIdentical) return 'left';
-      const isWritten = await this.#writes.load(at, toLoadTask(request, chunk), present);
+      const isWritten = await this.#writes.load(at, this.#toLoadTask(request, chunk), present);
       return isWritten ? 'written' : 'left';
     }
     const { context } = present;
@@ -276,6 +280,17 @@ export class Restorer {
     return 'written';
   }
 
+  /** Throws NOT_UPGRADED if a member could not read the collection. */
+  #toLoadTask({ extent, time }: RestoreRequest, chunk: Chunk): Load {
+    const type = chunk.value?.value.length ? typeOfValue(chunk.value) : undefined;
+    const release = isSingleValueType(type) ? SINGLE_VALUE_TRAITS[type].release : undefined;
+    if (release !== undefined && !this.#view.hasRelease(release)) {
+      const why = `the backup has a key of the type ${type}, which needs ${formatRelease(release)}`;
+      throw new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
+    }
+    return { kind: 'load', chunk, time, keepsValue: extent === 'missing' };
+  }
+
   #isWrittenSinceStart({ keyspace, time }: RestoreRequest, present: StoredObject): boolean {
     if (this.#view.keyspace(keyspace).isLinearizable) return false;
     return present.siblings.some((sibling) => sibling.time > time);
@@ -296,10 +311,6 @@ export class Restorer {
 
 function isSelected({ match }: RestoreRequest, key: Buffer): boolean {
   return match?.matches(key) ?? true;
-}
-
-function toLoadTask({ extent, time }: RestoreRequest, chunk: Chunk): Load {
-  return { kind: 'load', chunk, time, keepsValue: extent === 'missing' };
 }
 
 /**

@@ -2,7 +2,10 @@
 
 import { COLLECTION_TRAITS, type CollectionType } from '../../../../base/data-types.ts';
 import { hasExpired } from '../../../../base/expiry.ts';
-import type { CollectionPart } from '../../../../parts/datatypes/collection-part.ts';
+import { type CollectionPart, elementPart } from '../../../../parts/datatypes/collection-part.ts';
+import { parseJson } from '../../../../parts/datatypes/json/parser.ts';
+import { printJson } from '../../../../parts/datatypes/json/printer.ts';
+import type { Json } from '../../../../parts/datatypes/json/value.ts';
 import { ContentDigest } from '../../../../server/export-format/content-digest.ts';
 import { isWrongType } from '../../../client/failure.ts';
 import {
@@ -100,15 +103,18 @@ async function compareString(send: Send, key: Buffer, wanted: MovedValue) {
 
 /**
  * The digests of a collection's values and of its fields' expiries. They leave out what Redis does
- * not always replicate: idle consumers, and the counters of reads and deliveries.
+ * not always replicate: idle consumers, and the counters of reads and deliveries. They also ignore
+ * the order of keys in a document, because Redis fills the place of a deleted key with the last.
  */
 class Digests {
+  readonly #type: CollectionType;
   readonly #values: ContentDigest;
   readonly #expiries = new ContentDigest('zset');
   readonly #untilMs: number;
   readonly #toTrueExpiry: (storedMs: number) => number;
 
   constructor(type: CollectionType, untilMs: number, toTrueExpiry: (storedMs: number) => number) {
+    this.#type = type;
     this.#values = new ContentDigest(type);
     this.#untilMs = untilMs;
     this.#toTrueExpiry = toTrueExpiry;
@@ -121,7 +127,10 @@ class Digests {
         if (expiresAt <= this.#untilMs) continue;
         this.#expiries.addAll([{ kind: 'member', member: part.field, score: expiresAt }]);
       }
-      if (part.kind === 'group') this.#values.addAll([{ ...part, entriesRead: 0n }]);
+      if (part.kind === 'element' && this.#type === 'json') {
+        const sorted = printJson(withSortedKeys(parseJson(part.value)));
+        this.#values.addAll([elementPart(Buffer.from(sorted))]);
+      } else if (part.kind === 'group') this.#values.addAll([{ ...part, entriesRead: 0n }]);
       else if (part.kind === 'pending') this.#values.addAll([{ ...part, deliveries: 0 }]);
       else if (part.kind !== 'consumer') this.#values.addAll([part]);
     }
@@ -131,4 +140,11 @@ class Digests {
     if (String(this.#values) !== String(other.#values)) return 'value';
     return String(this.#expiries) === String(other.#expiries) ? undefined : 'expiry';
   }
+}
+
+function withSortedKeys(value: Json): Json {
+  if (Array.isArray(value)) return value.map(withSortedKeys);
+  if (!(value instanceof Map)) return value;
+  const names = [...value.keys()].sort();
+  return new Map(names.map((name) => [name, withSortedKeys(value.get(name) as Json)]));
 }
