@@ -8,9 +8,11 @@ import { messageOf } from '../../../base/errors.ts';
 import type { Host } from '../../../base/host/host.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
 import type { SpaceWatch } from '../space-watch.ts';
-import { replaceWhole } from './whole-file.ts';
+import { encodeFramed, replaceWhole } from './whole-file.ts';
 
-export const BALLAST_NAME = 'ballast';
+export const BALLAST_NAME = 'disk-ballast';
+/** The file is never read, but its magic tells it from a file that no node has written. */
+const FRAME = { name: BALLAST_NAME, magic: 'KVBL', format: 1 };
 /** Enough for a full batch of the log, or for the records of a migration. */
 export const BALLAST_BYTES = 1024 * 1024;
 /** The part of the reserve that not even deletes may use, so no client takes the released space. */
@@ -75,8 +77,10 @@ export class Ballast {
   #create(): Promise<void> {
     const { disk, random } = this.#host;
     return this.#attempt(async () => {
+      if (this.#exists) return;
       // A file system that compresses would not allocate zeros.
-      if (!this.#exists) await replaceWhole(disk, BALLAST_NAME, random.bytes(this.#bytes));
+      const content = encodeFramed(FRAME, (writer) => writer.raw(random.bytes(this.#bytes)));
+      await replaceWhole(disk, BALLAST_NAME, content);
       this.#exists = true;
     });
   }
