@@ -26,6 +26,7 @@ import { FEED_MUTANTS } from './store/feed-mutants.ts';
 import { FORWARD_MUTANTS } from './store/forward-mutants.ts';
 import { HOT_KEY_MUTANTS } from './store/hot-key-mutants.ts';
 import { KEYSPACE_MUTANTS } from './store/keyspace-mutants.ts';
+import { LOAD_MUTANTS } from './store/load-mutants.ts';
 import { MACHINE_MUTANTS } from './store/machine-mutants.ts';
 import { MOVE_MUTANTS } from './store/move-mutants.ts';
 import { PARTITION_MUTANTS } from './store/partition-mutants.ts';
@@ -53,6 +54,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ORDER_MUTANTS,
   ...REPLICA_READ_MUTANTS,
   ...KEYSPACE_MUTANTS,
+  ...LOAD_MUTANTS,
   ...LOCK_MUTANTS,
   ...LOG_MUTANTS,
   ...MACHINE_MUTANTS,

@@ -6,7 +6,7 @@ import { foundInJson } from '../../test/support/transfer/test-found.ts';
 import { SAMPLE_PARTS } from '../../test/support/transfer/test-sample-parts.ts';
 import { typeOfHead } from '../parts/datatypes/head.ts';
 import { finish } from '../parts/datatypes/steps.ts';
-import { dumpOfCollection } from '../parts/rdb/dump.ts';
+import { dumpOfCollection, unsealDump } from '../parts/rdb/dump.ts';
 import { readRestoredParts } from '../parts/rdb/restored-parts.ts';
 import { formatEntryLine } from '../server/export-format/entry-lines.ts';
 import { stageDump, stagedParts } from '../tools/admin/entries/staged-collections.ts';
@@ -29,9 +29,10 @@ for (const type of COLLECTION_TYPES) {
   });
 
   it(`a load reads the dump of a ${type}`, () => {
-    const dump = finish(dumpOfCollection(type, parts));
-    const options = { version: dump.readUInt16LE(dump.length - 10), bytesMax: 1_000, nowMs: 0 };
-    assert.deepEqual(finish(readRestoredParts(dump.subarray(0, -10), options)), { type, parts });
+    const source = unsealDump(finish(dumpOfCollection(type, parts)));
+    assert.ok(source !== undefined);
+    const options = { bytesMax: 1_000, nowMs: 0 };
+    assert.deepEqual(finish(readRestoredParts(source, options)), { type, parts });
   });
 
   it(`the import and the client read the JSON line of a ${type}`, () => {

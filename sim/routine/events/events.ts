@@ -11,6 +11,7 @@ import {
 } from './clocks.ts';
 import { damageTable, fillDisks, rebuildNode } from './disks.ts';
 import type { RoutineEvent } from './event.ts';
+import { loadTables } from './loads.ts';
 import { cancelLeave, joinNode, removeNode, replaceNode } from './members.ts';
 import { pauseNodes, restartEachNode, restartNode, upgradeEachNode } from './restarts.ts';
 
@@ -26,6 +27,7 @@ export const EVENTS: Readonly<Record<string, RoutineEvent>> = {
   'cancelled-move': cancelLeave,
   rebuild: rebuildNode,
   'damaged-table': damageTable,
+  load: loadTables,
   'new-address': moveNode,
   'new-member-list': changeMemberList,
   'all-move': moveAllNodes,

@@ -105,9 +105,29 @@ export function parseDumpedValue(dump: Buffer, bytesMax: number): Buffer | DumpF
   });
 }
 
+/** A dump without its footer, and the RDB version that gives its type a meaning. */
+export interface DumpPayload {
+  readonly payload: Buffer;
+  readonly version: number;
+}
+
+/** Returns undefined if the version or the checksum is wrong. */
+export function unsealDump(dump: Buffer): DumpPayload | undefined {
+  return isSealed(dump) ? splitDump(dump) : undefined;
+}
+
+function splitDump(dump: Buffer): DumpPayload {
+  const end = dump.length - FOOTER_BYTES;
+  return { payload: dump.subarray(0, end), version: dump.readUInt16LE(end) };
+}
+
 /** Returns the type of the collection in a dump, or undefined if the dump holds something else. */
 export function collectionTypeOfDump(dump: Buffer): CollectionType | undefined {
-  const header = typeOfDump(dump);
+  return dump.length < FOOTER_BYTES ? undefined : collectionTypeOfPayload(splitDump(dump));
+}
+
+export function collectionTypeOfPayload(source: DumpPayload): CollectionType | undefined {
+  const header = typeOfPayload(source);
   const other = header && findOtherType(header);
   return other !== undefined && 'type' in other ? other.type : undefined;
 }
@@ -121,19 +141,28 @@ export function* parseDumpedCollection(
   bytesMax: number,
   onPart: (part: CollectionPart) => void,
 ): Steps<DumpFault | Obstacle | undefined> {
-  if (!isSealed(dump)) return 'seal';
-  const end = dump.length - FOOTER_BYTES;
+  const source = unsealDump(dump);
+  return source === undefined ? 'seal' : yield* parseCollectionPayload(source, bytesMax, onPart);
+}
+
+/** See parseDumpedCollection(). */
+export function* parseCollectionPayload(
+  { payload, version }: DumpPayload,
+  bytesMax: number,
+  onPart: (part: CollectionPart) => void,
+): Steps<DumpFault | Obstacle | undefined> {
+  const end = payload.length;
   const input = new ByteInput();
   const value = new ValueInput(input, { bytesMax, onPart });
   const reading = (function* (): Reading<DumpFault | Obstacle | undefined> {
-    const other = findOtherType(yield* readHeader(input, dump.readUInt16LE(end)));
+    const other = findOtherType(yield* readHeader(input, version));
     if (other === undefined || !('type' in other)) return 'content';
     yield* other.read(value);
     return input.position < end ? 'content' : value.obstacle;
   })();
   for (let at = 0; at < end; at += STEP_BYTES) {
     if (at > 0) yield;
-    input.add(dump.subarray(at, Math.min(end, at + STEP_BYTES)));
+    input.add(payload.subarray(at, at + STEP_BYTES));
     const step = advance(reading);
     if (step.done) return step.value;
   }
@@ -162,10 +191,11 @@ export function parseDumpedLibraries(
  * in some of the payloads that it logs.
  */
 export function typeOfDump(dump: Buffer): ValueHeader | undefined {
-  const end = dump.length - FOOTER_BYTES;
-  if (end < 0) return undefined;
-  const version = dump.readUInt16LE(end);
-  const header = parseBytes(dump.subarray(0, end), (input) => readHeader(input, version));
+  return dump.length < FOOTER_BYTES ? undefined : typeOfPayload(splitDump(dump));
+}
+
+function typeOfPayload({ payload, version }: DumpPayload): ValueHeader | undefined {
+  const header = parseBytes(payload, (input) => readHeader(input, version));
   return header === 'content' ? undefined : header;
 }
 

@@ -128,7 +128,12 @@ export interface TableTransfers {
    */
   send(range: TransferRange, order: TableOrder, rules: unknown): OutgoingTable;
   /** Prepares for a table from another engine or a load. Throws the errors of Engine.write(). */
-  receive(range: TransferRange): IncomingTable;
+  receive(range: TransferRange, source?: 'transfer' | 'load'): IncomingTable;
+  /**
+   * Returns the last sequence before that of any table which a load has yet to add. A reader of
+   * changes continues there, because its keys are new, and a restart makes rewind() forget it.
+   */
+  lastSettledSequence(): number;
   /** Runs `work` between two compactions. Rejects as it does, or with CLOSED. */
   withoutCompactions<Result>(work: () => Promise<Result>): Promise<Result>;
   /**

@@ -138,7 +138,7 @@ export class LoadReplica {
       digestSeed,
       nodeNumber: view.nodeNumber(view.self),
     };
-    const table = engine.transfers.receive(range);
+    const table = engine.transfers.receive(range, 'load');
     try {
       const contents = (await table.build(outline.count, rules)) as TableContents | undefined;
       if (contents === undefined) return true;

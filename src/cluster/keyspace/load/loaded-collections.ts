@@ -34,10 +34,10 @@ interface BuildOptions {
 
 /** Throws BAD_BYTES if the payload is malformed. */
 export function buildCollection(
-  { payload, version }: LoadedPayload,
+  source: LoadedPayload,
   { encodingLimits, nowMs }: BuildOptions,
 ): BuiltCollection | 'expired' | 'too-large' {
-  const read = finish(readRestoredParts(payload, { version, nowMs, bytesMax: DECODED_BYTES_MAX }));
+  const read = finish(readRestoredParts(source, { nowMs, bytesMax: DECODED_BYTES_MAX }));
   if (read === 'size') return 'too-large';
   if (read === 'content') throw badBytes('the payload of a collection is malformed');
   if (read.parts.length === 0) return 'expired';

@@ -127,7 +127,7 @@ export class Loads {
     const shortage = findMissingCopies(view, { keyspace, ...ALL_SLOTS }, [...reports.keys()]);
     if (shortage !== undefined) return { refusal: shortage.message };
     // The responses have brought the times of all earlier writes.
-    const time = chooseLoadTime(replica.time);
+    const time = chooseLoadTime(replica.hybridClock.next());
     replica.hybridClock.observe(time);
     await this.renew(keyspace, time);
     await limits.refresh();

@@ -65,6 +65,7 @@ interface KeyspaceState {
 export class LocalSnapshot {
   readonly description: SnapshotDescription;
   readonly #context: ReplicationContext;
+  readonly #lastSequence: number;
   readonly #keyspaces = new Map<KeyspaceNumber, KeyspaceState>();
   #engine: Snapshot | undefined;
   /** A request may be between two reads when the snapshot is released. */
@@ -82,7 +83,7 @@ export class LocalSnapshot {
       writeVector(watermark, watermarks.keyspaceWatermarkOf(keyspace));
       const { epoch } = description.placement;
       this.#keyspaces.set(keyspace, {
-        position: { ...rollback.state, epoch, watermark: watermark.view() },
+        position: { ...rollback.settledState, epoch, watermark: watermark.view() },
         keyCounts: engine.digests(keyspace) && countKeys(context, keyspace),
         digestWords: engine.digests(keyspace)?.words.slice(),
         absentObjects: watermarks.copyObjects(keyspace),
@@ -90,6 +91,7 @@ export class LocalSnapshot {
         incomplete: rebuild.slotsIn(keyspace).union(SlotSet.of(engine.damagedSlots(keyspace))),
       });
     }
+    this.#lastSequence = engine.lastSequence();
     this.#engine = engine.snapshot();
   }
 
@@ -101,7 +103,7 @@ export class LocalSnapshot {
   async survey(keyspace: KeyspaceNumber): Promise<SurveyReply> {
     const { digestWords, flushed, incomplete, position } = this.#stateOf(keyspace);
     // A crash changes the copies that are not durable, and no later listing would show that.
-    const durable = await this.#context.engine.whenDurable(position.sequence).then(
+    const durable = await this.#context.engine.whenDurable(this.#lastSequence).then(
       () => position,
       () => undefined,
     );
@@ -122,9 +124,8 @@ export class LocalSnapshot {
     after,
   }: ChangesRequest): Promise<ChangesReply | undefined> {
     const { keyCounts, position } = this.#stateOf(keyspace);
-    const listedUpTo = this.#context.rollback.sequenceOf(since);
-    if (listedUpTo === undefined) return undefined;
-    const changedSince = this.#context.engine.transfers.rewind(listedUpTo);
+    const changedSince = this.#context.rollback.sequenceOf(since);
+    if (changedSince === undefined) return undefined;
     // A flush drops its keys without a record of each.
     if (!since.watermark.equals(position.watermark)) return undefined;
     const wanted = new Set(slots);

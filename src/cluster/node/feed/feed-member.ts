@@ -82,7 +82,7 @@ export class FeedMember {
     const { engine, rebuild, replica, rollback, watermarks } = this.#context;
     const { keyspace } = request;
     await replica.marks.whenAllApplied(keyspace, { sender });
-    const { state } = rollback;
+    const state = rollback.settledState;
     const rebuilding = rebuild.slotsIn(keyspace).spans();
     const since = request.since === undefined ? 0 : rollback.sequenceOf(request.since);
     const listed = await listChangedKeys(

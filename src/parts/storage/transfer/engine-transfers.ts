@@ -72,6 +72,7 @@ export interface TransferDependencies {
 /** A table as it was ordered, and the damage that was known then. */
 interface Reception extends TableOrder {
   readonly range: SlotRange;
+  readonly isLoad: boolean;
   readonly damageFound: number;
   /** Whether any of the slots has been dropped since. */
   isDropped: boolean;
@@ -165,13 +166,14 @@ export class EngineTransfers implements TableTransfers {
     return this.#keep(new WrittenTable({ host, tables, onError: onReadError }, job));
   }
 
-  receive(range: TransferRange): IncomingTable {
+  receive(range: TransferRange, source = 'transfer'): IncomingTable {
     const { cache, host, largeValueBytes, space, tables, writeNothing } = this.#dependencies;
     this.#checkUsable(range);
     const bytesMax = this.#tableBytesMax;
     if (bytesMax > space.compactionBytesMax) throw diskFull();
     const order = { sequence: writeNothing().sequence, number: tables.takeNumbers(2), bytesMax };
-    const reception = { ...order, range, damageFound: tables.findings.count, isDropped: false };
+    const damageFound = tables.findings.count;
+    const reception = { ...order, range, isLoad: source === 'load', damageFound, isDropped: false };
     this.flushUpTo(this.#findLastDrop(range));
     const install = (table: TableFile, installation: Installation) => {
       return this.#install(reception, table, installation);
@@ -192,6 +194,11 @@ export class EngineTransfers implements TableTransfers {
 
   withoutCompactions<Result>(work: () => Promise<Result>): Promise<Result> {
     return this.#dependencies.compactor.runBetweenSteps(work);
+  }
+
+  lastSettledSequence(): number {
+    const oldest = this.#receptions.values().find(({ isLoad }) => isLoad);
+    return oldest === undefined ? this.#dependencies.log.lastSequence : oldest.sequence - 1;
   }
 
   rewind(since: number): number {

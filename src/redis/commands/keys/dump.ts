@@ -1,6 +1,5 @@
 // DUMP and RESTORE, which need the leader only for collections. transfer.ts has their rows.
 
-import { badBytes } from '../../../base/bytes.ts';
 import {
   type CollectionType,
   isSingleValueType,
@@ -10,23 +9,17 @@ import { integer64 } from '../../../base/integer64.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { LiveValue, Receipt } from '../../../dynamo/protocol/request.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
-import {
-  type CollectionPart,
-  elementPart,
-  isLivePart,
-  type PartOf,
-  partBytes,
-} from '../../../parts/datatypes/collection-part.ts';
-import { CollectionBuilder, consistencyCheck, partsOf } from '../../../parts/datatypes/content.ts';
-import { normalizeSingleValue } from '../../../parts/datatypes/single-value.ts';
+import { type CollectionPart, partBytes } from '../../../parts/datatypes/collection-part.ts';
+import { CollectionBuilder, partsOf } from '../../../parts/datatypes/content.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../../parts/datatypes/steps.ts';
 import {
   collectionTypeOfDump,
   dumpOf,
   dumpOfCollection,
-  parseDumpedCollection,
   parseDumpedValue,
+  unsealDump,
 } from '../../../parts/rdb/dump.ts';
+import { readRestoredParts } from '../../../parts/rdb/restored-parts.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
 import { checkRelease } from '../access/release-gate.ts';
@@ -79,24 +72,11 @@ function* restoreCollection(
   const [, key, , payload] = args as readonly [Buffer, Buffer, Buffer, Buffer];
   if (!replaces && keys.peek(key) !== undefined) return BUSY_KEY;
   const { valueBytesMax } = environment.limits;
-  const parts: CollectionPart[] = [];
-  let bytes = 0;
-  const isConsistent = consistencyCheck(type);
-  const fault = yield* parseDumpedCollection(payload, valueBytesMax, (part) => {
-    // A payload may be compressed, and the entries of a stream may share their field names.
-    bytes += partBytes(part);
-    if (bytes > valueBytesMax) throw badBytes('the collection is too large');
-    if (!isConsistent(part)) throw badBytes('the collection is inconsistent');
-    if (isLivePart(part, keys.nowMs)) parts.push(part);
-  });
-  if (bytes > valueBytesMax || fault === 'long element') return tooLarge(valueBytesMax);
-  if (fault === 'seal') return BAD_CHECKSUM;
-  if (fault !== undefined || bytes === 0) return BAD_FORMAT;
-  if (isSingleValueType(type)) {
-    const value = yield* normalizeSingleValue(type, (parts[0] as PartOf<'element'>).value);
-    if (value === undefined) return BAD_FORMAT;
-    parts[0] = elementPart(value);
-  }
+  const source = unsealDump(payload);
+  if (source === undefined) return BAD_CHECKSUM;
+  const read = yield* readRestoredParts(source, { bytesMax: valueBytesMax, nowMs: keys.nowMs });
+  if (typeof read === 'string') return read === 'size' ? tooLarge(valueBytesMax) : BAD_FORMAT;
+  const { parts } = read;
   if (parts.length === 0 || (expiresAt !== 0 && expiresAt <= keys.nowMs)) {
     if (keys.delete(key)) keys.publish('del', key);
     return OK;

@@ -127,6 +127,13 @@ export class RollbackDetector {
     return { run: this.#run, sequence: this.#context.engine.lastSequence() };
   }
 
+  /** The state from which a reader that has listed all visible changes misses no later change. */
+  get settledState(): DiskState {
+    const settled = this.#context.engine.transfers.lastSettledSequence();
+    const { run, sequence } = this.state;
+    return { run, sequence: Math.min(sequence, Math.max(settled, this.#validFrom)) };
+  }
+
   /** The first run and the first sequence that sequenceOf() accepts. */
   get historyStart(): DiskState {
     return { run: this.#history[0]?.run ?? this.#run, sequence: this.#validFrom };

@@ -1,0 +1,58 @@
+// Loads that take minutes, or run beside migrations and random faults.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { seedsFrom } from '../../../../../test/support/inputs/test-repeats.ts';
+import {
+  createFields,
+  encodeChunkBatches,
+  type SourceKey,
+} from '../../../../cluster/load-batches.ts';
+import { runLoad } from '../../../../runs/load-run.ts';
+import { createStrings, LoadScenario } from '../../../../scenarios/test-load-scenario.ts';
+
+const LARGE: SourceKey = { key: 'large', fields: createFields(100) };
+
+for (const seed of seedsFrom(1, 2)) {
+  test(`a load under faults has every key, and yields to clients, seed ${seed}`, async () => {
+    const { acknowledged, findings } = await runLoad(seed, { nodes: 3 });
+    deepEqual(findings, [], `replay: npm run sim -- --load --nodes 3 --seed ${seed}`);
+    ok(acknowledged > 0, 'no client has written during the load');
+  });
+}
+
+test('a collection that spans batches appears whole with its last batch', async () => {
+  const s = await LoadScenario.start({ size: 5 });
+  const batches = encodeChunkBatches(LARGE, 3);
+  for (const [at, batch] of batches.entries()) {
+    equal(await s.send('n2', 'EXISTS', 'large'), 0);
+    const expected = { keys: at === 2 ? 1 : 0, exceptions: [] };
+    deepEqual(await s.world.settle(s.startBatch(batch, `n${at + 1}`)), expected);
+    await s.world.runFor(40_000);
+    deepEqual(await s.world.settle(s.startBatch(batch, 'n5')), expected, 'a repetition');
+  }
+  await s.end();
+  await s.world.runFor(125_000);
+  await s.expect([LARGE], 'n4');
+  await s.pages.expectNoLeftovers();
+});
+
+test('keys that are loaded during a join reach their new primaries', async () => {
+  const s = await LoadScenario.start({ size: 4 });
+  const loaded: SourceKey[] = [];
+  ok(await s.world.settle(s.cluster.join('n5')));
+  await s.world.runUntil(() => s.node().topology.placement.moving !== undefined);
+  for (let round = 0; s.node().topology.placement.moving !== undefined; round++) {
+    const keys = createStrings(8, `${round}:`);
+    const isLoaded = await s.load(keys).then(Boolean, (error) => {
+      ok(['NOT_ENOUGH_REPLICAS', 'OVERLOADED'].includes(error.code), error);
+    });
+    if (isLoaded) loaded.push(...keys);
+  }
+  ok(loaded.length >= 16, `${loaded.length} keys`);
+  const { objects } = await s.readDisk('n5');
+  const owned = loaded.filter(({ key }) => s.cluster.holders(`0/${key}`).includes('n5'));
+  ok(owned.length > 0);
+  for (const { key } of owned) ok(objects.has(`0/${key}`), key);
+  await s.expect(loaded, 'n5');
+});
