@@ -13,6 +13,7 @@ const PURE: readonly string[] = [
   'src/dynamo/causality/',
   'src/log/commit/',
   'src/parts/lua/',
+  'src/parts/search/',
   'src/dynamo/membership/',
   'src/dynamo/protocol/messages/commit-messages.ts',
   'src/log/raft/',
@@ -145,6 +146,9 @@ const BANS_IN_COMMENTS: readonly Ban[] = [
   },
 ];
 
+/** The stemmer is a pure function of its argument. */
+const PURE_PACKAGES = ['porter2'];
+
 export function purityFindings(files: readonly SourceFile[]): Finding[] {
   return files.filter(({ path }) => isPure(path)).flatMap(impurities);
 }
@@ -157,6 +161,7 @@ function impurities(file: SourceFile): Finding[] {
     'a pure file must not use clocks, promises or I/O',
   );
   const imports = file.imports
+    .filter(({ specifier }) => !PURE_PACKAGES.includes(specifier))
     .filter((imported) => !isPureImport(imported.path, imported.isTypeOnly))
     .map(({ line, specifier }) => ({
       path: file.path,

@@ -1,0 +1,45 @@
+// A priority queue. Adding an item takes constant time on average, so a query pays the logarithm
+// only for the few hits that it returns.
+
+export class BinaryHeap<Item> {
+  readonly #items: Item[] = [];
+  readonly #compare: (one: Item, other: Item) => number;
+
+  constructor(compare: (one: Item, other: Item) => number) {
+    this.#compare = compare;
+  }
+
+  get size(): number {
+    return this.#items.length;
+  }
+
+  add(item: Item): void {
+    const items = this.#items;
+    let at = items.length;
+    while (at > 0) {
+      const parent = (at - 1) >> 1;
+      if (this.#compare(items[parent] as Item, item) <= 0) break;
+      items[at] = items[parent] as Item;
+      at = parent;
+    }
+    items[at] = item;
+  }
+
+  /** Removes and returns the first item in the order. */
+  takeFirst(): Item | undefined {
+    const items = this.#items;
+    const first = items[0];
+    const last = items.pop() as Item;
+    if (items.length === 0) return first;
+    let at = 0;
+    for (let child = 1; child < items.length; child = 2 * at + 1) {
+      const right = items[child + 1];
+      if (right !== undefined && this.#compare(right, items[child] as Item) < 0) child += 1;
+      if (this.#compare(last, items[child] as Item) <= 0) break;
+      items[at] = items[child] as Item;
+      at = child;
+    }
+    items[at] = last;
+    return first;
+  }
+}

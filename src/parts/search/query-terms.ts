@@ -1,0 +1,185 @@
+// Parses the parts of a query that do not nest: words, patterns, tags, ranges, vectors, and the
+// parameters that stand for them.
+
+import { Glob, INNER_TOKENS_MAX, literalPrefix } from '../../base/glob.ts';
+import { abbreviate, parseCount, parseNumber, refuse, refuseUnsupported } from './option-reader.ts';
+import type { Bound, Clause, Pattern } from './query.ts';
+import type { QueryLexer, QueryToken } from './query-lexer.ts';
+import type { Field, VectorField } from './schema-field.ts';
+import { countBlobBytes, decodeVector, type Vector } from './vectors.ts';
+import { normalize, removeEscapes, TERM_BYTES_MAX } from './words.ts';
+
+/** Each pattern may have to test all words of the index. */
+export const PATTERNS_MAX = 128;
+/** As in Redis, a shorter prefix, suffix or infix matches nothing. */
+const AFFIX_BYTES_MIN = 2;
+
+const NO_MIN: Bound = { value: Number.NEGATIVE_INFINITY, isExclusive: false };
+const NO_MAX: Bound = { value: Number.POSITIVE_INFINITY, isExclusive: false };
+
+export function isTerm({ kind }: QueryToken): boolean {
+  return kind !== 'field' && kind !== 'symbol' && kind !== 'end';
+}
+
+export function isPattern(token: QueryToken): boolean {
+  return token.kind === 'wildcard' || token.hasLeadingStar || token.hasTrailingStar;
+}
+
+export class TermParser {
+  readonly #lexer: QueryLexer;
+  readonly #parameters: ReadonlyMap<string, Buffer>;
+  /** A vector is decoded once, however often a query names it. */
+  readonly #vectors = new Map<string, Vector>();
+  #patternCount = 0;
+
+  constructor(lexer: QueryLexer, parameters: ReadonlyMap<string, Buffer>) {
+    this.#lexer = lexer;
+    this.#parameters = parameters;
+  }
+
+  /** Returns the text for which a term stands. */
+  resolve(token: QueryToken): string {
+    if (!isTerm(token)) this.#lexer.refuseAt(token);
+    if (token.kind !== 'parameter') return removeEscapes(token.text);
+    return this.#getParameter(token.text).toString('latin1', 0, TERM_BYTES_MAX);
+  }
+
+  #getParameter(name: string): Buffer {
+    return this.#parameters.get(name) ?? refuse(`No such parameter \`${abbreviate(name)}\``);
+  }
+
+  toPattern(token: QueryToken, isCaseSensitive = false): Pattern {
+    if (++this.#patternCount > PATTERNS_MAX) {
+      refuse(
+        `ERR the query has more than ${PATTERNS_MAX} patterns. Split it into several queries.`,
+      );
+    }
+    if (token.kind === 'wildcard') {
+      const isParameter = token.text.startsWith('$');
+      const text = isParameter
+        ? this.resolve({ ...token, kind: 'parameter', text: token.text.slice(1) })
+        : token.text;
+      return compileWildcard(normalize(text, isCaseSensitive));
+    }
+    const affix = normalize(this.resolve(token), isCaseSensitive);
+    if (affix.length < AFFIX_BYTES_MIN) return { prefix: affix, matches: () => false };
+    if (!token.hasLeadingStar) return { prefix: affix, matches: () => true };
+    if (token.hasTrailingStar) return { prefix: '', matches: (value) => value.includes(affix) };
+    return { prefix: '', matches: (value) => value.endsWith(affix) };
+  }
+
+  /** Parses `{tag | tag …}`. The words of a tag are joined by single spaces. */
+  parseTags(field: Field | undefined): Clause {
+    const lexer = this.#lexer;
+    const isCaseSensitive = field?.flags.has('CASESENSITIVE');
+    const tags: (string | Pattern)[] = [];
+    lexer.expect('{');
+    do {
+      const first = lexer.next();
+      if (isPattern(first)) tags.push(this.toPattern(first, isCaseSensitive));
+      else {
+        let tag = this.resolve(first);
+        while (isTerm(lexer.peek()) && !isPattern(lexer.peek())) {
+          tag += ` ${this.resolve(lexer.next())}`;
+          if (tag.length > 2 * TERM_BYTES_MAX) tag = tag.slice(0, TERM_BYTES_MAX);
+        }
+        if (tag === '' && field !== undefined) requireIndexedEmpty([field]);
+        tags.push(normalize(tag, isCaseSensitive));
+      }
+    } while (lexer.skip('|'));
+    lexer.expect('}');
+    return field === undefined ? { kind: 'none' } : { kind: 'tags', field, tags };
+  }
+
+  /** Parses the rest of `[min max]` or `[value]`, after the bracket. */
+  parseRange(field: Field | undefined): Clause {
+    const min = this.#parseBound();
+    const max = this.#lexer.isAt(']') && !min.isExclusive ? min : this.#parseBound();
+    if (this.#lexer.peek().kind === 'number') refuseUnsupported('GEO queries');
+    this.#lexer.expect(']');
+    return field === undefined ? { kind: 'none' } : { kind: 'range', field, min, max };
+  }
+
+  /** Parses an operator, such as `>=`, and its number. */
+  parseComparison(field: Field): Clause {
+    const operator = this.#lexer.next().text;
+    const bound = { value: this.parseNumber(), isExclusive: !operator.endsWith('=') };
+    const min = operator.startsWith('<') ? NO_MIN : bound;
+    const max = operator.startsWith('>') ? NO_MAX : bound;
+    const range: Clause = { kind: 'range', field, min, max };
+    return operator === '!=' ? { kind: 'not', child: range } : range;
+  }
+
+  #parseBound(): Bound {
+    const isExclusive = this.#lexer.skip('(');
+    return { value: this.parseNumber(), isExclusive };
+  }
+
+  parseNumber(): number {
+    const sign = this.#lexer.skip('-') ? -1 : 1;
+    const token = this.#lexer.next();
+    const value = isPattern(token) ? undefined : parseNumber(this.resolve(token));
+    return value === undefined ? this.#refuseNumber(token) : sign * value;
+  }
+
+  parseCount(): number {
+    const token = this.#lexer.next();
+    return parseCount(this.resolve(token)) ?? this.#refuseNumber(token);
+  }
+
+  #refuseNumber(token: QueryToken): never {
+    if (token.kind !== 'parameter') this.#lexer.refuseAt(token);
+    const value = abbreviate(this.resolve(token));
+    return refuse(`Invalid numeric value (${value}) for parameter \`${abbreviate(token.text)}\``);
+  }
+
+  /** Parses the parameter that holds a vector. */
+  parseVector(field: VectorField): Vector {
+    const name = this.#lexer.expectKind('parameter').text;
+    const blob = this.#getParameter(name);
+    const id = `${field.ordinal} ${name}`;
+    const vector =
+      this.#vectors.get(id) ??
+      decodeVector(field, blob) ??
+      refuse(
+        `Error parsing vector similarity query: query vector blob size (${blob.length}) does not ` +
+          `match index's expected size (${countBlobBytes(field)}).`,
+      );
+    this.#vectors.set(id, vector);
+    return vector;
+  }
+
+  /** Parses `{$name: value; …}`. The names are returned in upper case. */
+  parseAttributes(): Map<string, string> {
+    const lexer = this.#lexer;
+    const attributes = new Map<string, string>();
+    lexer.expect('{');
+    while (!lexer.isAt('}')) {
+      const name = lexer.expectKind('parameter').text.toUpperCase();
+      lexer.expect(':');
+      attributes.set(name, this.resolve(lexer.next()));
+      if (!lexer.skip(';')) break;
+    }
+    lexer.expect('}');
+    return attributes;
+  }
+}
+
+export function requireIndexedEmpty(fields: Iterable<Field>): void {
+  for (const field of fields) if (field.flags.has('INDEXEMPTY')) return;
+  refuse('Use `INDEXEMPTY` in field creation in order to index and query for empty strings');
+}
+
+/** In a wildcard, `*` and `?` have the meanings of a glob, but brackets have none. */
+function compileWildcard(text: string): Pattern {
+  if (text.length > INNER_TOKENS_MAX) {
+    refuse(`ERR a wildcard is limited to ${INNER_TOKENS_MAX} bytes. Shorten it.`);
+  }
+  const escaped = text.replace(/\\.|\[/gs, (match) => (match === '[' ? '\\[' : match));
+  const bytes = Buffer.from(escaped, 'latin1');
+  const glob = new Glob(bytes);
+  return {
+    prefix: literalPrefix(bytes).toString('latin1'),
+    matches: (value) => glob.matches(Buffer.from(value, 'latin1')),
+  };
+}

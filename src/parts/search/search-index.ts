@@ -1,0 +1,127 @@
+// One secondary index in memory, which is the interface of this folder:
+//
+//   FT.CREATE   definition.ts, schema-field.ts
+//   a write     source.ts ─► analysis.ts ─► document-store.ts ─► saved-index.ts
+//   FT.SEARCH   search-request.ts, query-parser.ts ─► clause-binder.ts ─► hits.ts ─► result-page.ts
+//
+// All long work runs in steps, between which the caller may pause. Writes and loads run one at a
+// time, and to their end. Queries and saves may run between their steps, and each sees a snapshot.
+// A caller that gives up a query or a save must call its `return()`, which closes the snapshot.
+
+import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
+import { analyze } from './analysis.ts';
+import type { IndexDefinition } from './definition.ts';
+import { DocumentStore } from './document-store.ts';
+import { ResultPage, type SearchOptions } from './result-page.ts';
+import { decodeChunk, encodeChunks } from './saved-index.ts';
+import type { SearchRequest } from './search-request.ts';
+import { type Source, SourceReader } from './source.ts';
+
+/** The documents that could not be indexed, since this object was created. */
+export interface IndexingFailures {
+  readonly count: number;
+  readonly lastKey: string;
+  readonly lastReason: string;
+}
+
+export class SearchIndex {
+  readonly definition: IndexDefinition;
+  readonly #store: DocumentStore;
+  #failures: IndexingFailures = { count: 0, lastKey: 'N/A', lastReason: 'N/A' };
+
+  constructor(definition: IndexDefinition) {
+    this.definition = definition;
+    this.#store = new DocumentStore(definition);
+  }
+
+  /** The number of documents, including those that have expired. */
+  get size(): number {
+    return this.#store.current.size;
+  }
+
+  get memoryBytes(): number {
+    return this.#store.memoryBytes;
+  }
+
+  /** The part of `memoryBytes` that is outside V8's heap. */
+  get vectorBytes(): number {
+    return this.#store.vectorBytes;
+  }
+
+  get wordCount(): number {
+    return this.#store.words.size;
+  }
+
+  get postingCount(): number {
+    return this.#store.postingCount;
+  }
+
+  get failures(): IndexingFailures {
+    return this.#failures;
+  }
+
+  has(key: string): boolean {
+    return this.#store.current.has(key);
+  }
+
+  keys(): Iterable<string> {
+    return this.#store.current.keys();
+  }
+
+  /** Adds or replaces a document. If it has the wrong type or a bad value, the key is removed. */
+  *put(key: string, source: Source, expiresAtMs = Number.POSITIVE_INFINITY): Steps<void> {
+    if (source.type !== this.definition.keyType) return yield* this.delete(key);
+    const analysis = yield* analyze(this.definition, new SourceReader(source));
+    if ('reason' in analysis) {
+      this.#failures = {
+        count: this.#failures.count + 1,
+        lastKey: key,
+        lastReason: analysis.reason,
+      };
+      return yield* this.delete(key);
+    }
+    yield* this.#store.add(key, analysis, expiresAtMs);
+    yield* this.#store.reclaim();
+  }
+
+  *delete(key: string): Steps<void> {
+    this.#store.retire(key);
+    yield* this.#store.reclaim();
+  }
+
+  /** Counts the documents that have not expired. */
+  *count(nowMs: number): Steps<number> {
+    const store = this.#store;
+    if (store.expiringCount === 0) return this.size;
+    const snapshot = store.openSnapshot();
+    try {
+      let count = 0;
+      const { documents } = store.all;
+      for (let at = documents.length - 1; at >= 0; at--) {
+        if (snapshot.contains(documents[at]!) && documents[at]!.expiresAtMs > nowMs) count += 1;
+        if (at % (4 * STEP_ELEMENTS) === 0) yield;
+      }
+      return count;
+    } finally {
+      snapshot.close();
+    }
+  }
+
+  *search(request: SearchRequest, options: SearchOptions): Steps<ResultPage> {
+    // Documents that earlier snapshots have kept would otherwise count in the scores.
+    yield* this.#store.reclaim();
+    return yield* ResultPage.search(this.#store, request, options);
+  }
+
+  save(): Generator<Buffer, void, void> {
+    return encodeChunks(this.#store);
+  }
+
+  /** Adds a chunk that an index with the same definition has saved. */
+  *load(chunk: Buffer): Steps<void> {
+    for (const { key, analysis, expiresAtMs } of decodeChunk(this.definition, chunk)) {
+      yield* this.#store.add(key, analysis, expiresAtMs);
+      yield;
+    }
+  }
+}

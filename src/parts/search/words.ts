@@ -1,0 +1,74 @@
+// Splits text into words, and reduces words to the forms in which they are indexed and compared.
+//
+// A word consists of letters, digits, underscores and bytes above 127. A backslash makes the next
+// character a part of the word. As in Redis, `e-mail` is two words, and `e\-mail` is one.
+
+import { stem } from 'porter2';
+import { asciiLowerCase, toByteString } from '../../base/byte-text.ts';
+
+/** Redis' default list. */
+export const DEFAULT_STOP_WORDS: ReadonlySet<string> = new Set(
+  (
+    'a an and are as at be but by for if in into is it no not of on or such that the their then ' +
+    'there these they this to was will with'
+  ).split(' '),
+);
+
+/** Words and tags are compared by this many bytes. V8 would hash much longer strings poorly. */
+export const TERM_BYTES_MAX = 4_096;
+/** Longer words are not English. */
+const STEMMED_BYTES_MAX = 64;
+const BACKSLASH = 0x5c;
+const NOT_ASCII = /[\x80-\xff]/;
+
+const WORD_BYTES = Uint8Array.from({ length: 256 }, (_, byte) =>
+  Number(/[\w\x80-\xff]/.test(String.fromCharCode(byte))),
+);
+
+/** Returns the end of the word that begins at `from`, which is `from` if there is no word. */
+export function findWordEnd(text: string, from: number): number {
+  let at = from;
+  while (at < text.length) {
+    const byte = text.charCodeAt(at);
+    if (WORD_BYTES[byte] === 1) at += 1;
+    else if (byte === BACKSLASH && at + 1 < text.length) at += 2;
+    else break;
+  }
+  return at;
+}
+
+export function removeEscapes(text: string): string {
+  return text.includes('\\') ? text.replace(/\\(.)/gs, '$1') : text;
+}
+
+/** Converts UTF-8 to lower case. In other encodings, it converts only A to Z. */
+export function foldCase(text: string): string {
+  if (!NOT_ASCII.test(text)) return text.toLowerCase();
+  const decoded = Buffer.from(text, 'latin1').toString();
+  return decoded.includes('\ufffd') ? asciiLowerCase(text) : toByteString(decoded.toLowerCase());
+}
+
+/** Returns the indexed form of a word or a tag. */
+export function normalize(text: string, isCaseSensitive = false): string {
+  const start = text.slice(0, TERM_BYTES_MAX);
+  return isCaseSensitive ? start : foldCase(start);
+}
+
+/** Yields the normalized words of a text, including its stop words. */
+export function* splitWords(text: string): Generator<string, void, void> {
+  for (let at = 0; at < text.length; at++) {
+    const end = findWordEnd(text, at);
+    if (end > at) yield normalize(removeEscapes(text.slice(at, end)));
+    at = end;
+  }
+}
+
+/** Returns the stem of a normalized word, by the English algorithm of Snowball. */
+export function findStem(word: string): string {
+  return word.length > STEMMED_BYTES_MAX ? word : stem(word);
+}
+
+/** Copies a string, because V8 keeps the whole of a text alive for a slice of it. */
+export function detach(text: string): string {
+  return Buffer.from(text, 'latin1').toString('latin1');
+}

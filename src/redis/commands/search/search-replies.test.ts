@@ -1,0 +1,60 @@
+// The shapes of the replies of FT.SEARCH and FT.INFO, in both protocols.
+
+import { deepEqual } from 'node:assert/strict';
+import { test } from 'node:test';
+import { SearchFixture, toHash } from '../../../../test/support/search-fixture.ts';
+import { isArray, isNode, type Reply } from '../replies/reply.ts';
+import { infoReply, searchReply } from './search-replies.ts';
+
+/** Returns what a client decodes: a map is an object in RESP3, and a flat array in RESP2. */
+function decode(reply: Reply, protocol: 2 | 3): unknown {
+  if (isArray(reply)) return reply.map((item) => decode(item, protocol));
+  if (!isNode(reply)) return Buffer.isBuffer(reply) ? reply.toString() : reply;
+  if (reply.kind !== 'map') return 'text' in reply ? reply.text : reply;
+  const entries = decode(reply.entries, protocol) as [string, unknown][];
+  return protocol === 3 ? Object.fromEntries(entries) : entries.flat();
+}
+
+const cities = new SearchFixture(
+  'PREFIX 1 c: STOPWORDS 0 SCHEMA name TEXT NOSTEM SORTABLE n AS size NUMERIC ' +
+    'at VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC cosine M 8',
+  { 'c:1': toHash({ name: 'Köln', n: 7 }) },
+);
+
+test('FT.SEARCH lists keys with their scores, sort keys and fields', () => {
+  const page = cities.search('@size:[7 7]', 'WITHSCORES WITHSORTKEYS SORTBY size RETURN 1 name');
+  deepEqual(decode(searchReply(page, 2), 2), [1, 'c:1', '0', '#7', ['name', 'Köln']]);
+  deepEqual(decode(searchReply(page, 3), 3), {
+    attributes: [],
+    format: 'STRING',
+    results: [
+      { id: 'c:1', score: '0', sortkey: '#7', extra_attributes: { name: 'Köln' }, values: [] },
+    ],
+    total_results: 1,
+    warning: [],
+  });
+  deepEqual(decode(searchReply(cities.search('*', 'NOCONTENT'), 2), 2), [1, 'c:1']);
+});
+
+test('FT.INFO has the definition at the positions where libraries read it', () => {
+  const progress = { documents: 1, isIndexing: false, percentIndexed: 1 };
+  const flat = decode(infoReply(cities.index, progress, 2), 2) as unknown[];
+  deepEqual(flat[5], ['key_type', 'HASH', 'prefixes', ['c:'], 'default_score', '1']);
+  deepEqual(
+    (flat[7] as unknown[][]).map((field) => field.join(' ')),
+    [
+      'identifier name attribute name type TEXT WEIGHT 1 SORTABLE NOSTEM',
+      'identifier n attribute size type NUMERIC',
+      'identifier at attribute at type VECTOR algorithm HNSW data_type FLOAT32 dim 2 ' +
+        'distance_metric COSINE M 8 ef_construction 200',
+    ],
+  );
+  const info = decode(infoReply(cities.index, progress, 3), 3) as Record<string, unknown[]>;
+  deepEqual([info.num_docs, info.stopwords_list], [1, []]);
+  deepEqual(info.attributes?.[1], {
+    identifier: 'n',
+    attribute: 'size',
+    type: 'NUMERIC',
+    flags: [],
+  });
+});

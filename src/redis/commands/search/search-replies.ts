@@ -1,0 +1,147 @@
+// The replies of FT.SEARCH and FT.INFO. Their RESP3 forms differ from RESP2 in more than the types,
+// and libraries read some entries of FT.INFO by position, so the order is that of Redis.
+
+import type { IndexDefinition } from '../../../parts/search/definition.ts';
+import type { ResultPage, Row } from '../../../parts/search/result-page.ts';
+import { formatNumber } from '../../../parts/search/result-values.ts';
+import type { Field, Flag } from '../../../parts/search/schema-field.ts';
+import type { SearchIndex } from '../../../parts/search/search-index.ts';
+import type { SearchRequest } from '../../../parts/search/search-request.ts';
+import { DEFAULT_STOP_WORDS } from '../../../parts/search/words.ts';
+import { map, type Reply, simple } from '../replies/reply.ts';
+
+const MEBIBYTE = 1024 * 1024;
+const FLAG_ORDER: readonly Flag[] = [
+  'CASESENSITIVE',
+  'SORTABLE',
+  'UNF',
+  'NOSTEM',
+  'NOINDEX',
+  'WITHSUFFIXTRIE',
+  'INDEXEMPTY',
+  'INDEXMISSING',
+];
+/** Redis reports these attributes of HNSW even if FT.CREATE has not set them. */
+const HNSW_DEFAULTS = [
+  ['M', '16'],
+  ['EF_CONSTRUCTION', '200'],
+] as const;
+
+type Entry = readonly [string, Reply];
+
+export interface IndexProgress {
+  /** The number of documents that have not expired. */
+  readonly documents: number;
+  readonly isIndexing: boolean;
+  /** A share from 0 to 1. */
+  readonly percentIndexed: number;
+}
+
+function toBytes(byteString: string): Buffer {
+  return Buffer.from(byteString, 'latin1');
+}
+
+function toDouble(value: number): Reply {
+  return { kind: 'double', text: formatNumber(value) };
+}
+
+function toMap(entries: readonly Entry[]): Reply {
+  return map(entries.map(([name, value]) => [simple(name), value]));
+}
+
+export function searchReply(page: ResultPage, protocol: 2 | 3): Reply {
+  const { request, total } = page;
+  const rows = page.listRows().map((row) => describeRow(request, row));
+  if (protocol === 2) return [total, ...rows.flatMap((row) => row.map(([, value]) => value))];
+  return toMap([
+    ['attributes', []],
+    ['format', simple('STRING')],
+    ['results', rows.map((row) => toMap([...row, ['values', []]]))],
+    ['total_results', total],
+    ['warning', []],
+  ]);
+}
+
+function describeRow(request: SearchRequest, row: Row): Entry[] {
+  const entries: Entry[] = [['id', toBytes(row.key)]];
+  if (request.hasScores) entries.push(['score', toDouble(row.score)]);
+  if (request.hasSortKeys) entries.push(['sortkey', formatSortKey(row)]);
+  if (request.content !== 'none') {
+    entries.push([
+      'extra_attributes',
+      map(row.values.map(([name, value]) => [toBytes(name), value])),
+    ]);
+  }
+  return entries;
+}
+
+function formatSortKey({ sortValue }: Row): Reply {
+  if (sortValue === undefined) return null;
+  return toBytes(typeof sortValue === 'number' ? `#${formatNumber(sortValue)}` : `$${sortValue}`);
+}
+
+export function infoReply(index: SearchIndex, progress: IndexProgress, protocol: 2 | 3): Reply {
+  const { definition, failures } = index;
+  const entries: Entry[] = [
+    ['index_name', toBytes(definition.name)],
+    ['index_options', definition.tuningOptions.map(simple)],
+    ['index_definition', describeDefinition(definition)],
+    ['attributes', definition.fields.map((field) => describeField(field, protocol))],
+    ['num_docs', progress.documents],
+    ['max_doc_id', index.size],
+    ['num_terms', index.wordCount],
+    ['num_records', index.postingCount],
+    ['inverted_sz_mb', toDouble((index.memoryBytes - index.vectorBytes) / MEBIBYTE)],
+    ['vector_index_sz_mb', toDouble(index.vectorBytes / MEBIBYTE)],
+    ['total_index_memory_sz_mb', toDouble(index.memoryBytes / MEBIBYTE)],
+    ['hash_indexing_failures', failures.count],
+    ['indexing', Number(progress.isIndexing)],
+    ['percent_indexed', toDouble(progress.percentIndexed)],
+  ];
+  if (definition.stopWords !== DEFAULT_STOP_WORDS) {
+    entries.push(['stopwords_list', [...definition.stopWords].map(toBytes)]);
+  }
+  const errors = toMap([
+    ['indexing failures', failures.count],
+    ['last indexing error', toBytes(failures.lastReason)],
+    ['last indexing error key', toBytes(failures.lastKey)],
+  ]);
+  return toMap([...entries, ['Index Errors', errors]]);
+}
+
+function describeDefinition(definition: IndexDefinition): Reply {
+  const entries: Entry[] = [
+    ['key_type', simple(definition.keyType.toUpperCase())],
+    ['prefixes', definition.prefixes.map(toBytes)],
+    ['default_score', toDouble(definition.defaultScore)],
+  ];
+  const { scoreLocation } = definition;
+  if (scoreLocation !== undefined) entries.push(['score_field', toBytes(scoreLocation.identifier)]);
+  return toMap(entries);
+}
+
+function describeField(field: Field, protocol: 2 | 3): Reply {
+  const entries: Entry[] = [
+    ['identifier', toBytes(field.identifier)],
+    ['attribute', toBytes(field.name)],
+    ['type', simple(field.kind)],
+  ];
+  if (field.kind === 'TEXT') entries.push(['WEIGHT', toDouble(field.weight)]);
+  if (field.kind === 'TAG') entries.push(['SEPARATOR', toBytes(field.separator)]);
+  if (field.kind === 'VECTOR') {
+    entries.push(
+      ['algorithm', simple(field.algorithm)],
+      ['data_type', simple(field.elementType)],
+      ['dim', field.dimensions],
+      ['distance_metric', simple(field.metric)],
+    );
+    const defaults = field.algorithm === 'HNSW' ? HNSW_DEFAULTS : [];
+    for (const [name, value] of new Map<string, string>([...defaults, ...field.tuning])) {
+      const reply = /^\d{1,15}$/.test(value) ? Number(value) : toBytes(value);
+      entries.push([name === 'M' ? name : name.toLowerCase(), reply]);
+    }
+  }
+  const flags = FLAG_ORDER.filter((flag) => field.flags.has(flag)).map(simple);
+  if (protocol === 3) return toMap([...entries, ['flags', flags]]);
+  return [...entries.flatMap(([name, value]) => [simple(name), value]), ...flags];
+}
