@@ -50,6 +50,8 @@ export const REQUEST_MS = 1_000;
  * Idle time before a slot is purged. It is short enough that slots are purged while clients write
  * to them.
  */
+/** An index with so few documents is saved, so that restarts load it. */
+const SAVED_CHANGES_MIN = 10;
 const PURGE_PAUSE_MS = 200;
 /**
  * The expiry grace period is shorter than `PURGE_PAUSE_MS`, so that expired values are stripped
@@ -305,6 +307,7 @@ export class SimCluster {
       moveBytesPerSecond: this.#options.moveBytesPerSecond,
       storage: this.#storage,
       transferEntriesMin: this.#options.transferEntriesMin ?? 1,
+      search: { savedChangesMin: SAVED_CHANGES_MIN },
       purgePauseMs: this.#options.purgePauseMs ?? PURGE_PAUSE_MS,
       expiryGraceMs: this.#options.expiryGraceMs ?? EXPIRY_GRACE_MS,
       hintLimits: this.#options.hintLimits,

@@ -9,6 +9,7 @@ import { JSON_CASES } from './cases/json.ts';
 import { KEY_CASES } from './cases/keys.ts';
 import { LIST_CASES } from './cases/lists.ts';
 import { NOTIFICATION_CASES } from './cases/notifications.ts';
+import { SEARCH_CASES } from './cases/search.ts';
 import { SERVER_CASES } from './cases/server.ts';
 import { SET_CASES } from './cases/sets.ts';
 import { SORTED_SET_CASES } from './cases/sorted-sets.ts';
@@ -29,6 +30,7 @@ export const CASES: readonly SweepCase[] = [
   ...BLOCKING_CASES,
   ...TRANSACTION_CASES,
   ...NOTIFICATION_CASES,
+  ...SEARCH_CASES,
   ...SERVER_CASES,
   ...EXCEPTIONS,
 ];

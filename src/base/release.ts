@@ -34,6 +34,9 @@ export const RANGE_BYTES_RELEASE = 6;
 /** The first release whose cancellations end without a replica (topology/missing-replicas.ts). */
 export const MISSING_REPLICAS_RELEASE = 6;
 
+/** The first release whose topology has search indexes (topology/index-records.ts). */
+export const SEARCH_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

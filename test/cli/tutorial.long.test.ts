@@ -1,4 +1,4 @@
-// Runs the commands of the tutorial, two guides and the overview in a shell, as a reader would,
+// Runs the commands of the tutorial, three guides and the overview in a shell, as a reader would,
 // and compares their output with the pages. In the pages, `…` stands for any text.
 
 import { match, ok, throws } from 'node:assert/strict';
@@ -23,6 +23,7 @@ const PAGES = [
   'start.md',
   'guides/recipes.md',
   'guides/merge-functions.md',
+  'guides/search.md',
   'concepts/overview.md',
 ];
 const START = /^npx kvorum dev( --|$)/;

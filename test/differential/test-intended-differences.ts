@@ -110,6 +110,10 @@ export const DIFFERENCES: readonly Difference[] = [
     ],
   },
   {
+    topic: '`MODULE LIST`',
+    cases: [{ example: ['MODULE LIST'], command: /^MODULE LIST$/, ours: /search.*ReJSON/ }],
+  },
+  {
     topic: '`CONFIG GET`',
     cases: [
       {

@@ -219,6 +219,16 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'a copy from the feed equals its keyspace after faults, seed …',
     ],
   ],
+  'A query sees every write that was acknowledged before it': [
+    [
+      'sim/tests/cluster/node/search/search.long.test.ts',
+      'queries agree with a scan of the model under faults, seed …',
+    ],
+    [
+      'sim/tests/cluster/node/search/queries.test.ts',
+      'a user finds, counts and deletes only the keys that its rules allow',
+    ],
+  ],
   'Without a majority, transactions, scripts and commands on collections fail': [
     [
       'sim/tests/redis/routing/transactions.test.ts',

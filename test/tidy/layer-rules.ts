@@ -59,6 +59,7 @@ const BELOW_COMMANDS = [
   'src/parts/datatypes/',
   'src/parts/lua/lua.ts',
   'src/parts/rdb/',
+  'src/parts/search/',
   'src/dynamo/ring/slot.ts',
   'src/dynamo/protocol/string-values.ts',
   // These files describe keyspaces, the requests on keys, and the leader's view of the keys.
@@ -68,6 +69,7 @@ const BELOW_COMMANDS = [
 ];
 const BELOW_REPLICATION = [...BELOW_PROTOCOL, 'src/dynamo/protocol/', 'src/dynamo/merge/merger.ts'];
 const BELOW_NODE = [
+  'src/parts/search/',
   ...FILTERED_JOBS,
   ...BELOW_REPLICATION,
   ...USERS,
@@ -96,6 +98,8 @@ const NODE_INTERFACE = [
   'src/cluster/node/explanation.ts',
   'src/cluster/node/feed/change-feed.ts',
   'src/cluster/node/repair-scheduler.ts',
+  'src/cluster/node/search/index-definitions.ts',
+  'src/cluster/node/search/search-indexes.ts',
   'src/cluster/node/served-requests.ts',
   'src/cluster/node/server-link.ts',
   'src/cluster/node/status.ts',
@@ -107,6 +111,7 @@ const BELOW_SERVING = [
   'src/parts/access/',
   'src/redis/commands/',
   'src/parts/datatypes/',
+  'src/parts/search/',
   ...NODE_INTERFACE,
   ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
   'src/dynamo/ring/slot.ts',
@@ -214,6 +219,11 @@ export const LAYERS: readonly Layer[] = [
     folder: 'src/parts/datatypes/',
     may: ['src/base/'],
     why: 'it has pure operations on values and pages',
+  },
+  {
+    folder: 'src/parts/search/',
+    may: ['src/base/', 'src/parts/datatypes/'],
+    why: 'it is pure, and indexes the documents that it is given',
   },
   {
     folder: 'src/parts/rdb/',
@@ -370,6 +380,7 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
   { folder: 'src/server/export-format/', only: [] },
   { folder: 'src/server/' },
   { folder: 'src/base/host/', only: ['pino'] },
+  { folder: 'src/parts/search/', only: ['porter2'] },
   // rolldown is used by build.js, which runs after all dependencies are installed.
   { folder: 'scripts/', only: ['rolldown', 'rolldown/utils'] },
   { folder: 'sim/' },

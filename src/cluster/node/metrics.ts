@@ -16,6 +16,7 @@ import type { LogCounters, RunningTransaction } from '../../log/leader/log/log-c
 import type { OpenTransactionFigures } from '../../log/leader/log/open-transactions.ts';
 import type { EngineStats } from '../../parts/storage/engine.ts';
 import type { ConsumerReport } from './feed/consumers.ts';
+import type { SearchFigures } from './search/search-indexes.ts';
 import type { MemberHealth } from './status.ts';
 import type { PeerCounters } from './transport/remote-peers.ts';
 
@@ -68,6 +69,7 @@ export interface NodeMetrics {
   /** Number of slots that cannot be purged because a node is down, by the name of that node. */
   readonly purgeWaits: ReadonlyMap<string, number>;
   readonly consumers: readonly ConsumerReport[];
+  readonly search: SearchFigures;
   readonly peers: PeerCounters;
   readonly engine: EngineStats;
   /** Number of gossip exchanges started by this node that got no response in time. */

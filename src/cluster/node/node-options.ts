@@ -13,6 +13,7 @@ import type { OwnCondition } from './conditions/reported-conditions.ts';
 import type { ScalingOptions } from './control/scaling/machines.ts';
 import type { Contacts } from './identity/own-move.ts';
 import type { Rejoin } from './identity/rejoin.ts';
+import type { SearchOptions } from './search/search-indexes.ts';
 import type { ServerLink } from './server-link.ts';
 
 export interface NodeOptions {
@@ -68,6 +69,7 @@ export interface NodeOptions {
   readonly scaling?: ScalingOptions | undefined;
   /** The configured `maxmemory` with its policy; by default there is no limit. */
   readonly sizeLimit?: SizeLimit | undefined;
+  readonly search?: SearchOptions | undefined;
   /** The link through which this node's Redis server sends requests to those of other nodes. */
   readonly servers?: ServerLink;
   /** Returns the conditions of the process around the node, such as those of its certificate. */

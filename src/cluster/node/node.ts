@@ -53,6 +53,7 @@ import type { ForeignClusters } from './identity/foreign-clusters.ts';
 import type { NodeMetrics } from './metrics.ts';
 import type { NodeOptions } from './node-options.ts';
 import type { RepairScheduler } from './repair-scheduler.ts';
+import type { SearchIndexes } from './search/search-indexes.ts';
 import { type ServedRequests, servedRequests } from './served-requests.ts';
 import type { ServerLink } from './server-link.ts';
 import type { StartProgress } from './start-progress.ts';
@@ -79,6 +80,7 @@ export class Node implements Store {
   readonly loads: Loads;
   readonly snapshots: Snapshots;
   readonly feed: ChangeFeed;
+  readonly search: SearchIndexes;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
   /** The proposer through which the cluster decides its next topology. */
@@ -110,6 +112,7 @@ export class Node implements Store {
     this.loads = components.loads;
     this.snapshots = components.snapshots;
     this.feed = components.feed;
+    this.search = components.search;
     this.limits = components.limits;
     this.servers = components.servers;
     this.proposer = components.control.proposer;

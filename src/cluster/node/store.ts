@@ -24,6 +24,7 @@ import type { Limits } from '../keyspace/eviction/size-limits.ts';
 import type { KeyStatistics } from '../keyspace/listing/key-counts.ts';
 import type { ChangeOutcome } from './control/members/member-changes.ts';
 import type { Explanation } from './explanation.ts';
+import type { SearchIndexes } from './search/search-indexes.ts';
 import type { ServerLink } from './server-link.ts';
 import type { ClusterInfo } from './status.ts';
 
@@ -50,6 +51,8 @@ export interface Store {
   readonly libraries: readonly string[];
   /** Changes the function libraries on all nodes. Rejects with any error that `change` throws. */
   changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome>;
+  /** The search indexes. Absent until the node is open. */
+  readonly search?: SearchIndexes | undefined;
   /** Swaps the keys of two different databases on all nodes. Rejects like DatabaseSwapper.swap. */
   swapDatabases(databases: readonly number[]): Promise<void>;
   /** `maxmemory` and the size limits of individual keyspaces. */

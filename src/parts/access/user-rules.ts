@@ -289,13 +289,13 @@ export const CATEGORIES: readonly string[] = [
   'transaction',
   'scripting',
   'json',
+  'search',
 ];
 
 /** The categories of the additional data types of Redis 8, and of Redis and Valkey modules. */
 const MISSING_CATEGORIES: readonly string[] = [
   'array',
   'vectorset',
-  'search',
   'timeseries',
   'bloom',
   'cuckoo',

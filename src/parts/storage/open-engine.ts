@@ -65,6 +65,7 @@ export {
   SETTINGS_NAME,
   writeSettingsFile,
 } from './files/settings-file.ts';
+export { appendInSteps, temporaryNameOf } from './files/whole-file.ts';
 
 const MIB = 1024 * 1024;
 

@@ -57,14 +57,16 @@ const HINTS: ReadonlyMap<string, string> = new Map(
 /** All commands named in this file. A test compares them with those of real servers. */
 export const MISSING_COMMANDS: ReadonlySet<string> = new Set(HINTS.keys());
 
-/** Matches module commands: search, Bloom and cuckoo filters, sketches and time series. */
-const MODULE_COMMAND = /^(ft|bf|cf|cms|topk|tdigest|ts)\./i;
+/** Matches module commands: Bloom and cuckoo filters, sketches and time series. */
+const MODULE_COMMAND = /^(bf|cf|cms|topk|tdigest|ts)\./i;
+const SEARCH_COMMAND = /^ft\./i;
 
 /**
  * Returns the hint for the error of a missing command, or of a subcommand like `module|load`. Empty
  * if the command is unknown to Redis too.
  */
 export function missingHint(name: string): string {
+  if (SEARCH_COMMAND.test(name)) return `(Kvorum has only some commands of search; see ${PAGE})`;
   const hint = MODULE_COMMAND.test(name) ? NO_MODULES : HINTS.get(name.toLowerCase());
   return hint === undefined ? '' : `(${hint})`;
 }

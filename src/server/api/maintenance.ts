@@ -29,12 +29,18 @@ export const RestoreResponse = Type.Object({
 
 const Bytes = Type.String({ pattern: '^[\\u0000-\\u00ff]*$' });
 
+const SavedIndex = Type.Object({
+  keyspace: text(),
+  words: Type.Array(Bytes, { description: 'The arguments of FT.CREATE.' }),
+});
+
 export const Definitions = Type.Object({
   users: Type.Array(Type.Object({ name: Bytes, rules: Bytes }), {
     description:
       'Users with their rules, as in ACL LIST. The built-in passwordless user is omitted.',
   }),
   libraries: Type.Array(Bytes, { description: 'The code of each function library.' }),
+  indexes: optional(Type.Array(SavedIndex, { description: 'The search indexes.' })),
   settings: optional(
     Type.Record(text(), text(), { description: 'The settings that commands have changed.' }),
   ),
@@ -53,6 +59,7 @@ const DefinitionOutcome = Type.Object({
 export const DefinitionOutcomes = Type.Object({
   users: Type.Array(DefinitionOutcome),
   libraries: Type.Array(DefinitionOutcome),
+  indexes: optional(Type.Array(DefinitionOutcome)),
   settings: optional(Type.Array(DefinitionOutcome)),
 });
 
@@ -84,6 +91,7 @@ export const SyncResponse = Type.Object({
   ),
 });
 
+export type SavedIndex = Json<typeof SavedIndex>;
 export type Definitions = Json<typeof Definitions>;
 export type ExistingPolicy = Json<typeof ExistingPolicy>;
 export type DefinitionOutcome = Json<typeof DefinitionOutcome>;

@@ -185,6 +185,8 @@ describe('a transaction', () => {
 /** Removes the reply to HELLO, because it contains the server's version and mode. */
 function withoutHello(replies: readonly string[]): readonly string[] {
   const start = replies.findIndex((line) => line.startsWith('%'));
-  const end = replies.indexOf('modules');
+  const modulesAt = replies.indexOf('modules');
+  // The description of each module ends with its empty list of arguments.
+  const end = Math.max(modulesAt, replies.lastIndexOf('args'));
   return start < 0 ? replies : [...replies.slice(0, start), ...replies.slice(end + 2)];
 }

@@ -7,6 +7,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { LOCK_FILE_NAME, LOCK_NAME_PREFIX } from '../../base/host/disk/node-disk.ts';
 import { diskError } from '../../base/host/disk/node-disk-file.ts';
 import type { Disk } from '../../base/host/host.ts';
+import { parseIndexFileName } from '../../cluster/node/search/index-file.ts';
 import { temporaryNameOf } from '../../parts/storage/files/whole-file.ts';
 import { isNodeFile, isStoredData } from '../../parts/storage/open-engine.ts';
 import { parseProcessDirectory } from '../config/process-config.ts';
@@ -76,7 +77,7 @@ function findSignature(name: string): RegExp | undefined {
   for (const [own, signature] of TEXT_SIGNATURES) {
     if (name === own || name === temporaryNameOf(own)) return signature;
   }
-  return isNodeFile(name) ? BINARY_SIGNATURE : undefined;
+  return isNodeFile(name) || parseIndexFileName(name) ? BINARY_SIGNATURE : undefined;
 }
 
 async function readStart(path: string): Promise<string> {

@@ -3,6 +3,7 @@
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { hostname } from 'node:os';
+import { getHeapStatistics } from 'node:v8';
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { openExistingNodeDisk, openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import { findReadFallback } from '../../base/host/disk/read-fallback.ts';
@@ -71,6 +72,9 @@ import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts'
 import { waitForStart } from './start-wait.ts';
 import { StartingStore } from './starting-store.ts';
 import { type WarmUpOptions, warmUp } from './warm-up/warm-up.ts';
+
+/** The share of the JavaScript heap that search indexes may take. Commands need the rest. */
+const SEARCH_HEAP_SHARE = 1 / 2;
 
 /** Responses to plaintext clients on ports that require TLS. */
 const TLS_REQUIRED_REDIS = '-ERR this port speaks TLS: use rediss://, or --tls with redis-cli\r\n';
@@ -271,6 +275,7 @@ export class NodeProcess implements LinkedNode {
         servers,
         onUsers,
         onRejoin,
+        search: { heapBytesMax: SEARCH_HEAP_SHARE * getHeapStatistics().heap_size_limit },
         ...pace,
       };
       const onDirectoryOpen = (opened: OpenedDirectory) => this.#decideDefaultPorts(disk, opened);

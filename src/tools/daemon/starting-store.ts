@@ -117,6 +117,10 @@ export class StartingStore implements Store {
     return await this.#requireNode().changeLibraries(change);
   }
 
+  get search() {
+    return this.node?.search;
+  }
+
   async swapDatabases(databases: readonly number[]) {
     await this.#requireNode().swapDatabases(databases);
   }

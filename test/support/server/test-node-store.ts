@@ -97,6 +97,11 @@ export class NodeStore extends StartingStore {
     return undefined;
   }
 
+  /** Search is disabled because nothing would run the simulation for it. */
+  override get search() {
+    return undefined;
+  }
+
   /** Eviction is disabled because nothing would run the simulation for it. */
   override get limits(): Store['limits'] {
     return NO_LIMITS;

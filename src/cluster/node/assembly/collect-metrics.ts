@@ -41,6 +41,7 @@ export function collectMetrics(node: Components): NodeMetrics {
     purging: { ...node.purges.counters, slots: dead.size },
     purgeWaits: listPurgeWaits(node),
     consumers: node.feed.consumers.list(),
+    search: node.search.figures,
     peers: node.peers.counters,
     engine: engine.stats(),
     members: present.length,

@@ -70,6 +70,7 @@ import { KeyspaceRequests } from '../keyspace-requests.ts';
 import { collectLoadFigures, describeDemand } from '../load-figures.ts';
 import type { NodeOptions } from '../node-options.ts';
 import { RepairScheduler } from '../repair-scheduler.ts';
+import { SearchIndexes } from '../search/search-indexes.ts';
 import type { ServedRequests } from '../served-requests.ts';
 import type { ServerLink } from '../server-link.ts';
 import { StartProgress } from '../start-progress.ts';
@@ -115,6 +116,7 @@ export class Components {
   readonly loads: Loads;
   readonly snapshots: Snapshots;
   readonly feed: ChangeFeed;
+  readonly search: SearchIndexes;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
   readonly host: Host;
@@ -226,6 +228,7 @@ export class Components {
       servers: this.servers,
       readTransfer: () => this.repairScheduler.transfer,
     });
+    this.search = this.#createSearch(options);
     this.keyspaceChanges = this.#createKeyspaceChanges(store);
     this.firstDecision = new FirstDecision(context, map, this.control.controller);
     this.keyspaceEraser = this.#createKeyspaceEraser();
@@ -375,6 +378,7 @@ export class Components {
     this.repairScheduler.tick();
     this.conditions.tick(nowMs);
     this.feed.consumers.tick(nowMs);
+    this.search.tick(nowMs);
     this.context.rollback.save();
   }
 
@@ -444,6 +448,12 @@ export class Components {
     });
   }
 
+  #createSearch({ search }: NodeOptions): SearchIndexes {
+    const { control, feed, host, map } = this;
+    const dependencies = { controller: control.controller, disk: host.disk, feed, map };
+    return new SearchIndexes({ ...this.context, ...dependencies }, search);
+  }
+
   #createSwapper(): DatabaseSwapper {
     return new DatabaseSwapper({
       host: this.host,
@@ -472,6 +482,7 @@ export class Components {
     this.log.followTopology();
     this.context.expiring.followTopology(before);
     this.limits.followTopology();
+    this.search.followTopology();
     this.keyspaceEraser.follow();
     this.swapper.follow();
     this.servers.databaseUsers?.follow();

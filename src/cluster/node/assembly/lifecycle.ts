@@ -53,6 +53,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
 export async function stopComponents(node: Components): Promise<void> {
   node.leases.close();
   const guardClosed = node.addressGuard.close();
+  const searchClosed = node.search.close();
   node.intents.close();
   node.loads.close();
   node.sweeper.close();
@@ -77,7 +78,7 @@ export async function stopComponents(node: Components): Promise<void> {
   node.snapshotMember.close();
   node.context.rollback.savePeers(node.map.present);
   const settingsSaved = node.servers.settings.trySave();
-  await Promise.all([guardClosed.then(() => node.identity.close()), settingsSaved]);
+  await Promise.all([guardClosed.then(() => node.identity.close()), settingsSaved, searchClosed]);
   await node.context.engine.close();
 }
 

@@ -24,6 +24,8 @@ const WEIGHTS = {
   sweep: 8,
   /** Lists changes for the change feed, and must keep up with writes. */
   feed: 8,
+  /** Runs queries, and updates the search indexes for which they wait. */
+  search: 8,
   /** Compares and repairs replicas, and delivers hints. */
   repair: 4,
   /** Finds expired keys and fields, and measures keys for eviction. */

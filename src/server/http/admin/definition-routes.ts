@@ -1,5 +1,5 @@
 // Routes through which `kvorum backup` saves and `kvorum restore` restores the cluster's users,
-// function libraries and settings.
+// function libraries, search indexes and settings.
 
 import { Value } from 'typebox/value';
 import { messageOf } from '../../../base/errors.ts';
@@ -19,32 +19,35 @@ import { exactObject } from '../../api/schema.ts';
 import { changeReply } from '../../change-reply.ts';
 import { badRequest } from '../problem.ts';
 import { type Call, route, unparsedJson } from '../route.ts';
+import { listSavedIndexes, restoreIndex } from './index-definitions.ts';
 import { changeSettings, currentSettings, runAsCaller } from './setting-routes.ts';
 
-/** Users and libraries take at most 256 KiB each, and JSON may need six characters per byte. */
-const BODY_BYTES_MAX = 4 * 1024 * 1024;
+/** Users, libraries and indexes take 256 KiB each, and JSON may need six characters per byte. */
+const BODY_BYTES_MAX = 6 * 1024 * 1024;
 
 type DefinitionVerdict = Omit<DefinitionOutcome, 'name'>;
 
 export const DEFINITION_ROUTES = [
   route('GET /v1/definitions', {
     id: 'getDefinitions',
-    summary: 'Get the users, function libraries and settings for a backup',
+    summary: 'Get the users, function libraries, indexes and settings for a backup',
     isLogged: true,
     returns: ['The definitions, with password hashes.', Definitions],
     run(call) {
       const changed = currentSettings(call).filter(({ source }) => source === 'cluster');
       const users = call.view.resp.info.access.users.filter((user) => !isBuiltIn(user));
+      const indexes = listSavedIndexes(call);
       return {
         users: users.map((user) => ({ name: user.name, rules: rulesOf(user) })),
         libraries: call.view.store.libraries,
+        ...(indexes.length > 0 && { indexes }),
         settings: Object.fromEntries(changed.map(({ name, value }) => [name, value])),
       };
     },
   }),
   route('POST /v1/definitions', {
     id: 'restoreDefinitions',
-    summary: 'Restore users, function libraries and settings from a backup',
+    summary: 'Restore users, function libraries, indexes and settings from a backup',
     description: 'Nothing is deleted. The request is safe to retry.',
     query: exactObject({ existing: ExistingPolicy }),
     body: unparsedJson(Definitions),
@@ -57,10 +60,14 @@ export const DEFINITION_ROUTES = [
       const { existing } = call.query;
       const wanted = parseDefinitions(call.body);
       const libraries = await restoreLibraries(call, wanted.libraries, existing);
+      const indexes: DefinitionOutcome[] = [];
+      for (const index of wanted.indexes ?? []) {
+        indexes.push(await restoreIndex(call, index, judgeConflict(existing)));
+      }
       const settings = await restoreSettings(call, wanted.settings ?? {}, existing);
       // Users are restored last, because that may revoke the caller's permissions.
       const users = await restoreUsers(wanted.users, call.view.resp.info.access, existing);
-      return { libraries, settings, users };
+      return { libraries, ...(wanted.indexes && { indexes }), settings, users };
     },
   }),
 ];

@@ -321,6 +321,29 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     ({ consumers }) =>
       Object.fromEntries(consumers.map((each) => [each.name, each.retentionSeconds])),
   ],
+  kvorum_search_documents: [
+    'Documents in the search indexes that this node holds in memory.',
+    ({ search }) => search.documents,
+  ],
+  kvorum_search_memory_bytes: [
+    'Memory of the search indexes of this node.',
+    ({ search }) => search.memoryBytes,
+  ],
+  kvorum_search_memory_max_bytes: [
+    'Memory that the search indexes of this node may take.',
+    ({ search }) => search.memoryBytesMax,
+  ],
+  'kvorum_search_updates_total{what}': [
+    'Passes over the changes, changed documents, full copies, loads, saves and overflows.',
+    ({ search }) => ({
+      pass: search.passes,
+      change: search.changes,
+      copy: search.copies,
+      load: search.loads,
+      save: search.saves,
+      overflow: search.overflows,
+    }),
+  ],
   'kvorum_objects_grown_total{what}': [
     'Objects that grew too large: many siblings, a long context, or a truncated context.',
     ({ objects }) => ({

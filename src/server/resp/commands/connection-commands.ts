@@ -31,6 +31,7 @@ import { clientLine } from '../../../redis/sessions/client-line.ts';
 import { isListening } from '../../../redis/sessions/listener.ts';
 import { forgetTransaction } from '../../../redis/sessions/open-transaction.ts';
 import { checkClientName } from '../../../redis/sessions/session.ts';
+import { MODULE_LIST } from './module-list.ts';
 
 /** The keyspace of a new connection. */
 const PONG = simple('PONG');
@@ -354,7 +355,7 @@ function greeting({ server, session }: ClientCall): Reply {
     ['id', session.id],
     ['mode', isSentinel ? 'sentinel' : server.redisMode],
     ...(isSentinel ? [] : [role]),
-    ['modules', []],
+    ['modules', isSentinel ? [] : MODULE_LIST],
   ]);
 }
 

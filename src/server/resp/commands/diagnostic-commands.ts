@@ -15,6 +15,7 @@ import {
 import { mergeSlowLogs } from '../../../redis/services/machine/merged-logs.ts';
 import { addFields, type Figures, sumOf } from '../../../redis/services/machine/process-figures.ts';
 import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
+import { MODULE_LIST } from './module-list.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
 const ALL_SHARDS = 'request_policy:all_shards';
@@ -209,7 +210,7 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     keys: NO_KEYS,
     traits: CONTAINER,
     categories: '@slow',
-    summary: 'Lists modules; Kvorum has none.',
+    summary: 'Lists the built-in features that Redis has in modules.',
     since: '4.0.0',
     complexity: 'See each subcommand',
     subcommands: [
@@ -221,9 +222,9 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
         traits: KEYLESS_NO_SCRIPT,
         ...ADMIN,
         tips: 'nondeterministic_output_order',
-        summary: 'Always returns an empty list.',
+        summary: 'Names search and JSON.',
         since: '4.0.0',
-        run: () => [],
+        run: () => MODULE_LIST,
       },
     ],
   },

@@ -16,7 +16,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts
 import { integer64 } from '../../../base/integer64.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { positionBefore, startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
-import { DATABASES } from '../../../dynamo/protocol/keyspace.ts';
+import { DATABASES, databaseAt } from '../../../dynamo/protocol/keyspace.ts';
 import type {
   IssuedWrite,
   KeyPage,
@@ -401,9 +401,10 @@ export function keySelector(
 }
 
 /**
- * Flushes keyspaces. If all nodes are reachable and the client has no cutoff, a keyspace is dropped
- * as a whole. Otherwise every key that is found gets a tombstone, and a key that is written
- * meanwhile may remain. ASYNC and SYNC behave the same: the reply is sent when the work is done.
+ * Flushes keyspaces, and drops their search indexes as Redis does. If all nodes are reachable and
+ * the client has no cutoff, a keyspace is dropped as a whole. Otherwise every key that is found
+ * gets a tombstone, and a key that is written meanwhile may remain. ASYNC and SYNC behave the same:
+ * the reply is sent when the work is done.
  */
 async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<Reply> {
   if (isInTransaction(call)) return await flushInTransaction(call, all);
@@ -412,6 +413,7 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
     session,
     `flush of ${all.length === 1 ? `keyspace ${session.database}` : 'all keyspaces'}`,
   );
+  await store.search?.definitions.dropAllIn(all.map((each) => databaseAt(store.keyspaces, each)));
   const counts = { deleted: 0, unknown: 0 };
   const { issuer } = session;
   const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace, issuer)));

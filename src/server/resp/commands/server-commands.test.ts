@@ -7,6 +7,7 @@ import type { NodeId } from '../../../base/ids.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
 import type { WriteReceipt } from '../../../dynamo/protocol/request.ts';
 import { recordWrite } from '../../../redis/sessions/session.ts';
+import { MODULE_LIST } from './module-list.ts';
 
 const newClient = () => new TestConnection(new TestStore());
 const textOf = (reply: unknown) => (reply as { text: string }).text;
@@ -177,7 +178,7 @@ describe('HELLO, RESET, CLIENT', () => {
       ['id', 1],
       ['mode', 'cluster'],
       ['role', 'master'],
-      ['modules', []],
+      ['modules', MODULE_LIST],
     ]);
     assert.equal(client.session.name, 'me');
   });

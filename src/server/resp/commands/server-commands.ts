@@ -13,6 +13,7 @@ import type { CallCounts } from '../../../redis/diagnostics/counters.ts';
 import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
 import { type Figures, sumOf } from '../../../redis/services/machine/process-figures.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
+import { MODULE_FIELDS } from './module-list.ts';
 import { listRoleFields, listSentinelFields } from './role-replies.ts';
 
 export const SERVER_COMMANDS = serverCommands('server', [
@@ -153,7 +154,7 @@ const SECTIONS: readonly Section[] = [
   { title: 'Stats', fields: statsFields },
   { title: 'Replication', fields: replicationFields },
   { title: 'CPU', fields: cpuFields },
-  { title: 'Modules', fields: () => [] },
+  { title: 'Modules', fields: () => MODULE_FIELDS },
   { title: 'Commandstats', fields: commandFields, isExtra: true },
   { title: 'Errorstats', fields: errorFields },
   { title: 'Latencystats', fields: latencyFields, isExtra: true },

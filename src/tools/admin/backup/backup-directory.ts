@@ -24,7 +24,7 @@ import {
   NO_CURSOR,
 } from '../../../cluster/node/backup-format.ts';
 import { libraryName } from '../../../redis/commands/scripts/library-name.ts';
-import type { Definitions } from '../../../server/api/maintenance.ts';
+import type { Definitions, SavedIndex } from '../../../server/api/maintenance.ts';
 import type { BackupStore, ListedFile } from './backup-store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 import type { ManifestFile } from './slot-file.ts';
@@ -64,7 +64,7 @@ export interface Manifest {
   readonly sha256?: string;
 }
 
-/** The users, function libraries and keyspace definitions of a cluster. */
+/** The users, function libraries, indexes and keyspace definitions of a cluster. */
 export interface SavedDefinitions extends Definitions {
   readonly keyspaces: readonly ClusterKeyspace[];
 }
@@ -147,11 +147,17 @@ export function hashDefinitions(definitions: SavedDefinitions): string {
   return createHash('sha256').update(JSON.stringify(definitions)).digest('hex');
 }
 
+export function nameSavedIndex({ words }: SavedIndex): string {
+  return String(words[0]);
+}
+
 /** Returns the manifest for printing: definitions appear by name only, without password hashes. */
 export function withoutSecrets<Whole extends Manifest>({ definitions, ...manifest }: Whole) {
   if (definitions === undefined) return manifest;
   const users = definitions.users.map(({ name }) => name);
-  return { ...manifest, users, libraries: definitions.libraries.map(libraryName) };
+  const libraries = definitions.libraries.map(libraryName);
+  const indexes = definitions.indexes?.map(nameSavedIndex);
+  return { ...manifest, users, libraries, ...(indexes && { indexes }) };
 }
 
 export interface BackupDirectory {

@@ -301,7 +301,6 @@ function nameConsumer({ location }: BackupStore): string {
 }
 
 function isEmpty({ files, definitions }: Manifest): boolean {
-  return (
-    files.length + (definitions?.users.length ?? 0) + (definitions?.libraries.length ?? 0) === 0
-  );
+  const { users = [], libraries = [], indexes = [] } = definitions ?? {};
+  return files.length + users.length + libraries.length + indexes.length === 0;
 }

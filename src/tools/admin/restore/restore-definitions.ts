@@ -1,6 +1,6 @@
-// The last step of a restore: restores users, function libraries and settings, and compares
-// keyspace definitions. It runs after the keys, because a restored user may revoke the command's
-// own access.
+// The last step of a restore: restores users, function libraries, indexes and settings, and
+// compares keyspace definitions. It runs after the keys, because a restored user may revoke the
+// command's own access.
 
 import { printable } from '../../../base/byte-text.ts';
 import { messageOf } from '../../../base/errors.ts';
@@ -12,7 +12,7 @@ import type {
   Definitions,
   ExistingPolicy,
 } from '../../../server/api/maintenance.ts';
-import type { SavedDefinitions } from '../backup/backup-directory.ts';
+import { nameSavedIndex, type SavedDefinitions } from '../backup/backup-directory.ts';
 import type { ClusterCopies } from '../backup/cluster-copies.ts';
 import { compareKeyspaces, type KeyspaceDifference } from './saved-keyspaces.ts';
 
@@ -25,8 +25,8 @@ const DEFAULT_USER_RESTORED =
   'docs/operating/access.md#recovering-from-a-lock-out';
 
 /**
- * Restores users and libraries and compares the keyspaces. With `onlyKeyspace`, only that keyspace
- * is compared and nothing is written.
+ * Restores the definitions and compares the keyspaces. With `onlyKeyspace`, only that keyspace is
+ * compared, and only its indexes are written.
  */
 export async function restoreDefinitions(
   cluster: ClusterCopies,
@@ -36,34 +36,47 @@ export async function restoreDefinitions(
   const { existing, onlyKeyspace } = options;
   const chosen = saved.keyspaces.filter(({ name }) => name === (onlyKeyspace ?? name));
   const keyspaces = compareKeyspaces(chosen, await cluster.keyspaces());
-  const { users, libraries, settings = {} } = saved;
-  const count = users.length + libraries.length + Object.keys(settings).length;
-  if (onlyKeyspace !== undefined || count === 0) {
-    return { keyspaces, users: [], libraries: [] };
-  }
+  const wanted = selectDefinitions(saved, onlyKeyspace);
+  if (describeSaved(wanted).length === 0) return { keyspaces, users: [], libraries: [] };
   const outcomes = await cluster
-    .restoreDefinitions({ users, libraries, settings }, existing)
-    .catch((error) => refuseAll(saved, messageOf(error)));
-  return { keyspaces, ...outcomes };
+    .restoreDefinitions(wanted, existing)
+    .catch((error) => refuseAll(wanted, messageOf(error)));
+  // A node of an earlier release ignores the indexes.
+  const { indexes } = refuseAll(wanted, 'the node must be upgraded first');
+  return { keyspaces, ...(indexes && { indexes }), ...outcomes };
+}
+
+/** Returns what a restore of all keyspaces, or of `onlyKeyspace`, writes. */
+export function selectDefinitions(
+  { users, libraries, indexes = [], settings = {} }: Definitions,
+  onlyKeyspace: string | undefined,
+): Definitions {
+  const chosen = indexes.filter(({ keyspace }) => keyspace === (onlyKeyspace ?? keyspace));
+  const others =
+    onlyKeyspace === undefined ? { users, libraries, settings } : { users: [], libraries: [] };
+  return chosen.length === 0 ? others : { ...others, indexes: chosen };
 }
 
 function refuseAll(
-  { users, libraries, settings = {} }: Definitions,
+  { users, libraries, indexes, settings = {} }: Definitions,
   why: string,
 ): DefinitionOutcomes {
   const refuse = (name: string) => ({ name, result: 'refused', why }) as const;
   return {
     users: users.map(({ name }) => refuse(name)),
     libraries: libraries.map((code) => refuse(libraryName(code))),
+    ...(indexes && { indexes: indexes.map(nameSavedIndex).map(refuse) }),
     settings: Object.keys(settings).map(refuse),
   };
 }
 
 /** Returns the lines of a dry run, which names the definitions without comparing them. */
-export function describeSaved({ users, libraries, settings = {} }: Definitions): string[] {
+export function describeSaved(saved: Definitions): string[] {
+  const { users, libraries, indexes = [], settings = {} } = saved;
   const namesByTitle = {
     users: users.map(({ name }) => name),
     'function libraries': libraries.map(libraryName),
+    indexes: indexes.map(nameSavedIndex),
     settings: Object.keys(settings),
   };
   return Object.entries(namesByTitle)
@@ -73,13 +86,14 @@ export function describeSaved({ users, libraries, settings = {} }: Definitions):
 
 /** Returns human-readable lines on what was restored and what was deliberately kept. */
 export function describeRestored(restored: RestoredDefinitions): string[] {
-  const { users, libraries, keyspaces, settings = [] } = restored;
+  const { users, libraries, keyspaces, indexes = [], settings = [] } = restored;
   const differing = keyspaces.filter(({ changesMeaning }) => !changesMeaning);
   const hasDefault = users.some((user) => user.name === DEFAULT_USER && user.result === 'written');
   return [
     ...describeOutcomes('users', users),
     ...(hasDefault ? [DEFAULT_USER_RESTORED] : []),
     ...describeOutcomes('function libraries', libraries),
+    ...describeOutcomes('indexes', indexes),
     ...describeOutcomes('settings', settings),
     ...differing.map(({ name, text }) => `keyspace ${name} keeps its settings: ${text}`),
   ];
@@ -99,7 +113,7 @@ function describeOutcomes(title: string, outcomes: readonly DefinitionOutcome[])
 
 /** Lists each definition that was not restored, with the reason. */
 export function listOmitted(restored: RestoredDefinitions): string[] {
-  const { users, libraries, keyspaces, settings = [] } = restored;
+  const { users, libraries, keyspaces, indexes = [], settings = [] } = restored;
   const refused = (kind: string, outcomes: readonly DefinitionOutcome[]) => {
     return outcomes
       .filter(({ result }) => result === 'refused')
@@ -109,6 +123,7 @@ export function listOmitted(restored: RestoredDefinitions): string[] {
   return [
     ...refused('user', users),
     ...refused('library', libraries),
+    ...refused('index', indexes),
     ...refused('setting', settings),
     ...changed.map(({ name, text }) => `keyspace ${name} (${text})`),
   ];

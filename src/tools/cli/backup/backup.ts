@@ -269,7 +269,8 @@ function formatReport(report: BackupReport, tookMs: number): string {
   const { keys, bytes } = totalsOf(report);
   const seconds = (tookMs / 1_000).toFixed(1);
   const fetchedText = `fetched ${formatByteSize(fetched.bytes)} in ${seconds} s`;
-  const { users = [], libraries = [] } = definitions ?? {};
-  const others = `${users.length} users, ${libraries.length} function libraries`;
+  const { users = [], libraries = [], indexes = [] } = definitions ?? {};
+  const indexCount = indexes.length > 0 ? `, ${indexes.length} indexes` : '';
+  const others = `${users.length} users, ${libraries.length} function libraries${indexCount}`;
   return `backup ${number}: ${keys} keys, ${formatByteSize(bytes)}; ${fetchedText}; ${others}`;
 }

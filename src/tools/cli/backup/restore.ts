@@ -26,6 +26,7 @@ import {
   describeSaved,
   listOmitted,
   restoreDefinitions,
+  selectDefinitions,
 } from '../../admin/restore/restore-definitions.ts';
 import {
   describeDropped,
@@ -212,7 +213,7 @@ async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
   const wantsDefinitions = !isKeysOnly && into === undefined && match === undefined;
   const saved = wantsDefinitions ? manifest.definitions : undefined;
   if (isDryRun) {
-    if (saved !== undefined && keyspace === undefined) print(describeSaved(saved));
+    if (saved !== undefined) print(describeSaved(selectDefinitions(saved, keyspace?.name)));
     print(['This was a dry run. Nothing was changed.']);
   }
   if (isDryRun || saved === undefined) return { created, keyspaces, omitted: [] };

@@ -225,10 +225,18 @@ export class Controller {
     }
   }
 
-  /** Adopts the latest topology that any live member has. Never rejects. */
-  async fetchLatest(): Promise<void> {
+  /**
+   * Adopts the latest topology that a member has, and resolves with whether most voters have
+   * responded. It waits for members that seem down only if it needs them.
+   */
+  async fetchLatest(): Promise<boolean> {
     const { map } = this.#dependencies;
-    await this.#pollStates(map.present.filter((member) => map.isAlive(member)));
+    const { voters } = map.topology;
+    const hasMostVoters = (members: readonly MemberIndex[]) =>
+      2 * voters.filter(({ member }) => members.includes(member)).length > voters.length;
+    const alive = map.present.filter((member) => map.isAlive(member));
+    const states = await this.#pollStates(hasMostVoters(alive) ? alive : map.present);
+    return hasMostVoters([...states.keys()]);
   }
 
   /**

@@ -9,6 +9,7 @@ import { findDataHandler } from './aof-data-commands.ts';
 import { KEY_COMMANDS } from './aof-key-commands.ts';
 import { type Handler, LoggedCommand } from './logged-command.ts';
 import { ReplayedKeys } from './replayed-keys.ts';
+import { changesOnlyIndex, INDEXES_NOTE } from './source-indexes.ts';
 
 const HANDLERS: ReadonlyMap<string, Handler> = new Map(Object.entries(KEY_COMMANDS));
 export const WITHOUT_EFFECT = new Set(['ping', 'publish', 'spublish', 'script', 'replconf']);
@@ -78,6 +79,7 @@ export class AofReplay {
     const handler = HANDLERS.get(name) ?? findDataHandler(command);
     if (handler) handler(command, this.#keys);
     else if (name === 'function') changeLibraries(this.#content, command);
+    else if (changesOnlyIndex(command)) this.#content.notes.add(INDEXES_NOTE);
     else if (name.startsWith('ft.'))
       this.#content.omissions.add('search command', command.bytes(0));
     else if (!WITHOUT_EFFECT.has(name)) {

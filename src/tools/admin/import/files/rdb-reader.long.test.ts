@@ -80,16 +80,24 @@ describe('records that the installed servers cannot be made to write', () => {
   };
 
   it('metadata of a key and data of a module are named', () => {
-    const id = Buffer.from('ft_index0AA', 'base64url').toString('latin1');
+    const id = Buffer.from('scdtype00AA', 'base64url').toString('latin1');
     const moduleAux = (fields: string) => `\xf7\x81${id}\x02\x02${fields}\x00`;
     const metadata = '\xf3\x01meta\x02\x05\x00';
     const body = `${moduleAux('\x02\x00')}${moduleAux('\x05\x01x')}${metadata}${STRING}`;
     const { listing, content } = read('REDIS0013', body);
     assert.deepEqual(listing, { '0:k': 'v@0' });
     assert.deepEqual(content.omissions.lines(), [
-      'data of a module: 1 (ft_index0)',
+      'data of a module: 1 (scdtype00)',
       "a module's metadata of a key: 1 (k)",
     ]);
+  });
+
+  it('the definitions of search indexes are noted, and do not stop an import', () => {
+    const id = Buffer.from('ft_index0AA', 'base64url').toString('latin1');
+    const { listing, content } = read('REDIS0013', `\xf7\x81${id}\x02\x02\x05\x01x\x00${STRING}`);
+    assert.deepEqual(listing, { '0:k': 'v@0' });
+    assert.deepEqual(content.omissions.lines(), []);
+    assert.match([...content.notes].join(), /has search indexes.*run FT.CREATE on the target/);
   });
 
   it('the same opcode is a slot import in a file of Valkey', () => {

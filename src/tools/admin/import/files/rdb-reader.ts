@@ -33,6 +33,7 @@ import {
 } from '../../entries/entry.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from '../../entries/source-content.ts';
 import { type Misfit, type StagedValue, StagingBuilder } from '../../entries/staged-collections.ts';
+import { INDEX_MODULES, INDEXES_NOTE } from './source-indexes.ts';
 
 /** The RDB versions of Redis 8.10 and Valkey 9.1, up to which all types and opcodes are known. */
 const KNOWN_VERSION_MAX = { redis: 15, valkey: 80 };
@@ -197,7 +198,9 @@ class RdbReader {
   *#skipModuleAux(): Reading<void> {
     const name = yield* readModuleName(this.#input);
     yield* skipLengths(this.#input, 2);
-    if (yield* skipModuleFields(this.#input)) this.#content.omissions.add('data of a module', name);
+    if (!(yield* skipModuleFields(this.#input))) return;
+    if (INDEX_MODULES.includes(name)) this.#content.notes.add(INDEXES_NOTE);
+    else this.#content.omissions.add('data of a module', name);
   }
 
   /** Reads a hash template: id │ number of fields │ field names */

@@ -7,6 +7,7 @@
 import { hasCode } from '../../../../base/errors.ts';
 import { changeLibraries } from '../files/aof-replay.ts';
 import type { LoggedCommand } from '../files/logged-command.ts';
+import { changesOnlyIndex, INDEXES_NOTE } from '../files/source-indexes.ts';
 import type { SlotRange } from '../live/source-cluster.ts';
 import { SPLIT_NOTE } from './batch-writer.ts';
 import { CommandStream, type SourceCommand, type SourceTransaction } from './command-stream.ts';
@@ -101,6 +102,10 @@ export class StreamApplier {
       }
       const keyspace = claims.keyspaceOf(database);
       if (keyspace === undefined) continue;
+      if (changesOnlyIndex(command)) {
+        this.#onNote(INDEXES_NOTE);
+        continue;
+      }
       if (!target.has(keyspace)) await this.#claim(keyspace);
       const translated = this.#translated.get(keyspace) ?? [];
       this.#translated.set(keyspace, translated);

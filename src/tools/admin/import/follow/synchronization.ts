@@ -10,6 +10,7 @@ import { setMaxListeners } from 'node:events';
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { SourceContent } from '../../entries/source-content.ts';
+import { INDEXES_NOTE } from '../files/source-indexes.ts';
 import { BatchWriter } from './batch-writer.ts';
 import type { Copy } from './copy.ts';
 import { answerCommands, DONE, findRequest } from './cutover-request.ts';
@@ -130,6 +131,7 @@ export class Synchronization {
     for (const { shard } of this.#appliers) {
       await stageSnapshot(shard.link, this.#copy.content, signal);
     }
+    if (this.#copy.content.notes.has(INDEXES_NOTE)) onNote(INDEXES_NOTE);
     await loadSnapshot(this.#copy, (progress) => {
       this.#progress = progress;
       if (progress.loadedKeys === 0) this.#report('loading');

@@ -23,6 +23,7 @@ import {
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from '../../entries/entry.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { StagingBuilder } from '../../entries/staged-collections.ts';
+import { INDEXES_NOTE } from '../files/source-indexes.ts';
 import { readLayout } from './source-cluster.ts';
 import { type Command, infoField, refusal, type Shard, SourceServers } from './source-servers.ts';
 import type { SourceUrl } from './source-url.ts';
@@ -127,6 +128,7 @@ class LiveReader {
       this.#hasAbsoluteExpiry = Number.parseInt(infoField(info, 'redis_version') ?? '', 10) >= 7;
       if (which === 'all' && infoField(info, 'number_of_libraries') !== '0')
         await this.#readLibraries(address);
+      if (which === 'all' && /^module:name=search,/m.test(info)) await this.#noteIndexes(address);
       const { database: chosen } = this.#content;
       const used = [...info.matchAll(/^db(\d+):/gm)].map(([, number = '']) => number);
       for (const database of chosen === undefined ? used : [chosen]) {
@@ -161,6 +163,11 @@ class LiveReader {
       throw badOption(`${what}, so keys may be missing`, fix);
     }
     this.#content.notes.add(`${address} is a replica of ${primary}, and may lag behind it.`);
+  }
+
+  async #noteIndexes(address: Address): Promise<void> {
+    const names = await this.#servers.send({ address, database: '0' }, 'FT._LIST');
+    if (Array.isArray(names) && names.length > 0) this.#content.notes.add(INDEXES_NOTE);
   }
 
   async #readLibraries(address: Address): Promise<void> {

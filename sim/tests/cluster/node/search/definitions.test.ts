@@ -1,0 +1,120 @@
+// The life of an index's definition: its creation, its changes, and the events that end it.
+
+import { deepEqual, equal, match } from 'node:assert/strict';
+import { test } from 'node:test';
+import { OWN_RELEASE } from '../../../../../src/base/release.ts';
+import { withoutKeyspace } from '../../../../../src/cluster/topology/keyspace-steps.ts';
+import { findKeyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import { PageScenario } from '../../../../scenarios/test-page-scenario.ts';
+import {
+  beginSearch,
+  CREATE,
+  keysOf,
+  queryOf,
+} from '../../../../scenarios/test-search-scenario.ts';
+
+test('all nodes know an index, also after a restart, until it is dropped', async () => {
+  const { scenario, cluster, find } = await beginSearch();
+  equal(await scenario.errorOf('n2', ...CREATE), 'Index already exists');
+  for (const name of cluster.names) cluster.crash(name);
+  for (const name of cluster.names) await scenario.start(name);
+  deepEqual(await scenario.send('n3', 'FT._LIST'), ['docs']);
+  deepEqual(await find('n3'), ['doc:1', 'doc:2']);
+  equal(await scenario.send('n2', 'FT.DROPINDEX', 'docs'), 'OK');
+  equal(await scenario.errorOf('n3', ...queryOf('*')), 'docs: no such index');
+  equal(await scenario.errorOf('n3', 'FT.INFO', 'docs'), 'Unknown index name');
+  equal(await scenario.errorOf('n3', 'FT.DROPINDEX', 'docs'), 'Unknown index name');
+  equal(await scenario.send('n3', 'DBSIZE'), 2);
+});
+
+test('DD deletes the documents of the index, and no other keys', async () => {
+  const { scenario, fill } = await beginSearch();
+  await fill(20);
+  await scenario.send('n1', 'SET', 'doc:string', 'kept');
+  equal(await scenario.send('n2', 'FT.DROPINDEX', 'docs', 'DD'), 'OK');
+  deepEqual(await scenario.send('n3', 'KEYS', '*'), ['doc:string']);
+});
+
+test('FT.DROP deletes the documents unless it gets KEEPDOCS', async () => {
+  const { scenario } = await beginSearch();
+  equal(await scenario.send('n2', 'FT.DROP', 'docs', 'KEEPDOCS'), 'OK');
+  equal(await scenario.send('n2', 'DBSIZE'), 2);
+  equal(await scenario.sendAll('n2', [CREATE, ['FT.DROP', 'docs', ''], ['DBSIZE']]), 0);
+});
+
+test('FT.ALTER indexes the new field of the existing documents', async () => {
+  const { scenario, find } = await beginSearch();
+  await scenario.send('n1', 'HSET', 'doc:2', 'shape', 'round');
+  await find('n3');
+  equal(await scenario.send('n2', 'FT.ALTER', 'docs', 'SCHEMA', 'ADD', 'shape', 'TAG'), 'OK');
+  deepEqual(await find('n3', '@shape:{round}'), ['doc:2']);
+});
+
+test('an index that is created again at once is not copied again, and misses nothing', async () => {
+  const { scenario, figuresOf, find } = await beginSearch();
+  await find('n1');
+  await scenario.send('n1', 'FT.DROPINDEX', 'docs');
+  await scenario.send('n1', 'DEL', 'doc:1');
+  await scenario.send('n1', ...CREATE);
+  deepEqual(await find('n1'), ['doc:2']);
+  equal(figuresOf('n1').copies, 1);
+});
+
+test('a flush drops the indexes of its databases, as in Redis', async () => {
+  const { scenario, find } = await beginSearch();
+  const listIn = (database: number) => scenario.sendAll('n3', [['SELECT', database], ['FT._LIST']]);
+  await find('n3');
+  equal(await scenario.sendAll('n1', [['SELECT', 1], CREATE]), 'OK');
+  equal(await scenario.send('n2', 'FLUSHDB'), 'OK');
+  deepEqual([await listIn(0), await listIn(1)], [[], ['docs']]);
+  equal(await scenario.send('n2', ...CREATE), 'OK');
+  deepEqual(await find('n3'), []);
+  equal(await scenario.send('n2', 'FLUSHALL'), 'OK');
+  deepEqual([await listIn(0), await listIn(1)], [[], []]);
+});
+
+test('after SWAPDB, an index covers the keys that its database has received', async () => {
+  const { scenario, find } = await beginSearch();
+  await find('n2');
+  await scenario.sendAll('n1', [
+    ['SELECT', 1],
+    ['HSET', 'doc:9', 'color', 'red'],
+  ]);
+  equal(await scenario.send('n1', 'SWAPDB', 0, 1), 'OK');
+  deepEqual(await find('n2'), ['doc:9']);
+});
+
+test('a dropped keyspace takes its indexes along', async () => {
+  const { scenario, nodeOf } = await beginSearch();
+  equal(await scenario.sendAll('n1', [['SELECT', 1], CREATE]), 'OK');
+  const { topology } = nodeOf('n1');
+  const { indexes = [] } = withoutKeyspace(topology, findKeyspace(topology.served, '1'));
+  deepEqual(
+    indexes.map(({ database }) => database),
+    [0],
+  );
+});
+
+test('a node that is cut off denies no index that it may have missed', async () => {
+  const { scenario, world, nodeOf } = await beginSearch();
+  world.network.isolate('n3');
+  await world.runUntil(() => nodeOf('n3').metrics().membersAlive === 1);
+  equal(await scenario.send('n1', ...CREATE.with(1, 'second')), 'OK');
+  match(await scenario.errorOf('n3', 'FT.INFO', 'second'), /\[NO_ANSWER\]$/);
+  world.network.rejoin('n3');
+  await scenario.waitForMembers();
+  deepEqual(keysOf(await scenario.sendAll('n3', [queryOf('*', 'second')])), ['doc:1', 'doc:2']);
+});
+
+test('beside the previous release, FT.CREATE says what is missing', async () => {
+  const scenario = await PageScenario.begin(3, { release: OWN_RELEASE - 1 });
+  match(await scenario.errorOf('n1', ...CREATE), /0\.6\.0 on all nodes.*\[NOT_UPGRADED\]$/);
+  deepEqual(await scenario.send('n1', 'FT._LIST'), []);
+});
+
+test('the definitions of all indexes have a limit', async () => {
+  const { scenario } = await beginSearch();
+  const create = (name: string) => CREATE.with(1, name).with(4, 'p'.repeat(60_000));
+  for (const name of 'abcd') equal(await scenario.send('n1', ...create(name)), 'OK');
+  match(await scenario.errorOf('n1', ...create('e')), /Drop an index.*\[VALUE_TOO_LARGE\]$/);
+});

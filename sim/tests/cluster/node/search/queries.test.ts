@@ -1,0 +1,133 @@
+// What a query sees: every acknowledged write, and no key that is gone or forbidden.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ReplyError } from '../../../../cluster/redis-client.ts';
+import {
+  beginSearch,
+  CREATE,
+  keysOf,
+  queryOf,
+} from '../../../../scenarios/test-search-scenario.ts';
+
+test('a query through any node sees every acknowledged write, also with a node down', async () => {
+  const { scenario, find, countDocuments } = await beginSearch();
+  for (const name of ['n1', 'n2', 'n3']) deepEqual(await find(name), ['doc:1', 'doc:2']);
+  await scenario.send('n2', 'HSET', 'doc:2', 'color', 'red');
+  deepEqual(await find('n3', '@color:{red}'), ['doc:1', 'doc:2']);
+  await scenario.crash('n3');
+  await scenario.send('n1', 'DEL', 'doc:1');
+  await scenario.send('n1', 'HSET', 'doc:3', 'color', 'red', 'padding', '.'.repeat(50_000));
+  deepEqual(await find('n2', '@color:{red}'), ['doc:2', 'doc:3']);
+  await scenario.send('n1', 'HSET', 'doc:3', 'color', 'blue');
+  await scenario.send('n1', 'SET', 'doc:2', 'a string');
+  await scenario.send('n1', 'HSET', 'other', 'color', 'blue');
+  deepEqual(await find('n2', '@color:{blue}'), ['doc:3']);
+  await scenario.start('n3');
+  deepEqual(await find('n3'), ['doc:3']);
+  equal(await countDocuments('n3'), 1);
+});
+
+test('a query fails while a slot has no majority, and succeeds again afterwards', async () => {
+  const { scenario, find } = await beginSearch();
+  await find('n1');
+  await scenario.crash('n2');
+  await scenario.crash('n3');
+  match(await scenario.errorOf('n1', ...queryOf('*')), /^CLUSTERDOWN .*majority.*\[NO_ANSWER\]$/);
+  await scenario.start('n2');
+  deepEqual(await find('n1'), ['doc:1', 'doc:2']);
+});
+
+test('concurrent queries share a pass', async () => {
+  const { cluster, world, figuresOf, find } = await beginSearch();
+  await find('n1');
+  const { passes } = figuresOf('n1');
+  const queries = Array.from({ length: 50 }, () => cluster.connect('n1').send(...queryOf('*')));
+  for (const reply of await world.settle(Promise.all(queries))) equal(keysOf(reply).length, 2);
+  ok(figuresOf('n1').passes - passes <= 5, `${figuresOf('n1').passes - passes} passes`);
+});
+
+test('keys and fields leave the results at their expiry, before the feed reports it', async () => {
+  const { scenario, world, find, countDocuments } = await beginSearch();
+  // With a primary down, the feed reports no expired key.
+  await scenario.crash('n3');
+  await scenario.send('n1', 'HSET', 'doc:3', 'color', 'red');
+  await scenario.send('n1', 'PEXPIRE', 'doc:1', 1_000);
+  await scenario.send('n1', 'HPEXPIRE', 'doc:2', 1_000, 'FIELDS', 1, 'color');
+  await scenario.send('n1', 'HPEXPIRE', 'doc:3', 1_000, 'FIELDS', 1, 'color');
+  const leftMs = Number([await scenario.send('n2', 'HPTTL', 'doc:3', 'FIELDS', 1, 'color')].flat());
+  const sinceMs = world.nowMs;
+  deepEqual(await find('n2', '@color:{red|blue}'), ['doc:1', 'doc:2', 'doc:3']);
+  await world.runFor(sinceMs + leftMs + 1 - world.nowMs);
+  deepEqual(await find('n2', '@color:{red|blue}'), []);
+  deepEqual(await find('n2'), ['doc:2']);
+  equal(await countDocuments('n2'), 1);
+});
+
+test('a document that changes after the pass is tested again when it is read', async (t) => {
+  const { scenario, cluster, nodeOf } = await beginSearch();
+  await scenario.send('n1', 'HSET', 'doc:2', 'color', 'red');
+  const { feed } = nodeOf('n2');
+  const readKeys = feed.readKeys.bind(feed);
+  const { mock } = t.mock.method(
+    feed,
+    'readKeys',
+    async function* (...args: Parameters<typeof readKeys>) {
+      await cluster.connect('n1').send('HSET', 'doc:1', 'color', 'blue');
+      yield* readKeys(...args);
+    },
+  );
+  const reply = await scenario.send('n2', 'FT.SEARCH', 'docs', '@color:{red}', 'RETURN', 1, 'size');
+  deepEqual(reply, [1, 'doc:2', ['size', '2']]);
+  equal(mock.callCount(), 1);
+});
+
+test('a user finds, counts and deletes only the keys that its rules allow', async () => {
+  const { scenario, find } = await beginSearch();
+  const setUser = (...rules: string[]) => scenario.send('n1', 'ACL', 'SETUSER', 'ann', ...rules);
+  const sendAsAnn = (...words: (string | number | Buffer)[]) => {
+    return scenario.sendAll('n2', [['AUTH', 'ann', 'any'], words]);
+  };
+  equal(await setUser('on', 'nopass', '+@search', '~doc:2', '%W~doc:1'), 'OK');
+  deepEqual(keysOf(await sendAsAnn(...queryOf('*'))), ['doc:2']);
+  deepEqual(await sendAsAnn('FT.SEARCH', 'docs', '@color:{red}', 'LIMIT', 0, 0), [0]);
+  const info = [await sendAsAnn('FT.INFO', 'docs')].flat();
+  equal(Number(info[info.indexOf('num_docs') + 1]), 1);
+  equal(await setUser('resetkeys', '~doc:2', '%R~doc:1'), 'OK');
+  match(((await sendAsAnn('FT.DROPINDEX', 'docs', 'DD')) as ReplyError).text, /^NOPERM/);
+  deepEqual(await find('n1'), ['doc:1', 'doc:2']);
+  equal(await setUser('-@search'), 'OK');
+  match(((await sendAsAnn(...queryOf('*'))) as ReplyError).text, /^NOPERM/);
+});
+
+test('a query in a pipeline sees the writes before it, and none after it', async () => {
+  const { cluster, world } = await beginSearch();
+  const replies = await world.settle(
+    cluster
+      .connect('n2')
+      .sendTogether([
+        ['HSET', 'doc:3', 'color', 'red'],
+        ['SET', 'doc:1', 'a string'],
+        queryOf('*'),
+        ['DEL', 'doc:3'],
+        queryOf('*'),
+      ]),
+  );
+  deepEqual(keysOf(replies[2]!), ['doc:2', 'doc:3']);
+  deepEqual(keysOf(replies[4]!), ['doc:2']);
+});
+
+test('a query precedes or follows the writes of MULTI, and no script can query', async () => {
+  const { scenario } = await beginSearch();
+  const exec = (...commands: (string | number | Buffer)[][]) => {
+    return scenario.sendAll('n2', [['MULTI'], ...commands, ['EXEC']]);
+  };
+  const write = ['HSET', 'doc:3', 'color', 'green'];
+  const green = queryOf('@color:{green}');
+  deepEqual(await exec(green, write, green), [[0], 1, [1, 'doc:3']]);
+  const create = CREATE.with(1, 'second');
+  deepEqual(await exec(create, queryOf('@color:{green}', 'second')), ['OK', [1, 'doc:3']]);
+  ok((await exec(write, green, ['DEL', 'doc:3'])) instanceof ReplyError);
+  const script = "return redis.call('FT.SEARCH', 'docs', '*')";
+  match(await scenario.errorOf('n2', 'EVAL', script, 0), /script/);
+});

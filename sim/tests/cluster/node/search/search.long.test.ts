@@ -1,0 +1,120 @@
+// Search under random faults, with the canaries of its oracle, and over long times.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import type { KeyspaceNumber } from '../../../../../src/base/ids.ts';
+import { ChangeFeed } from '../../../../../src/cluster/node/feed/change-feed.ts';
+import { RELEASE_DELAY_MS } from '../../../../../src/cluster/node/feed/retention.ts';
+import { parseIndexFileName } from '../../../../../src/cluster/node/search/index-file.ts';
+import { seedsFrom } from '../../../../../test/support/inputs/test-repeats.ts';
+import { RedisCluster } from '../../../../cluster/redis-cluster.ts';
+import { runSearch } from '../../../../runs/search-run.ts';
+import { beginSearch, UPKEEP_MS } from '../../../../scenarios/test-search-scenario.ts';
+import { SearchWorkload } from '../../../../workloads/search-workload.ts';
+import { SimWorld } from '../../../../world/sim-host.ts';
+
+type Step = ChangeFeed['step'];
+
+const MINUTE_MS = 60_000;
+const WITHOUT_REPAIR = { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 };
+
+for (const seed of seedsFrom(1, 1)) {
+  test(`queries agree with a scan of the model under faults, seed ${seed}`, async () => {
+    const { findings, reads, readsFailed } = await runSearch(seed, { nodes: 4 });
+    deepEqual(findings, [], `replay: npm run sim -- --search --nodes 4 --seed ${seed}`);
+    ok(reads > 2 * readsFailed, `${readsFailed} of ${reads} queries have failed`);
+  });
+}
+
+/** Returns the findings of a short run without faults, in which the feed has a defect. */
+async function runWithDefect(t: TestContext, damage: (step: Step) => Step): Promise<string> {
+  const { step } = ChangeFeed.prototype;
+  t.mock.method(
+    ChangeFeed.prototype,
+    'step',
+    function (this: ChangeFeed, ...args: Parameters<Step>) {
+      return damage(step.bind(this))(...args);
+    },
+  );
+  const world = new SimWorld(1);
+  const workload = new SearchWorkload(await RedisCluster.started(world, 1, { storage: {} }));
+  await world.settle(workload.prepare());
+  const endMs = world.nowMs + 3_000;
+  await world.settle(workload.run(() => world.nowMs >= endMs));
+  return workload.findings.join('\n');
+}
+
+test('canary: a query that does not wait for a pass is caught', async (t) => {
+  let count = 0;
+  const findings = await runWithDefect(t, (step) => {
+    return async function* (reader, cursor) {
+      if (cursor !== undefined && ++count % 2 === 0) yield { kind: 'position', cursor };
+      else yield* step(reader, cursor);
+    };
+  });
+  match(findings, /wrong query: .* misses doc/);
+});
+
+test('canary: an index that keeps deleted keys is caught', async (t) => {
+  const findings = await runWithDefect(t, (step) => {
+    return async function* (reader, cursor) {
+      for await (const event of step(reader, cursor)) {
+        if (event.kind !== 'key' || event.values.length > 0) yield event;
+      }
+    };
+  });
+  match(findings, /wrong query: .* counts too many/);
+});
+
+test('a node without queries releases removals, and can still resume from its file', async () => {
+  const { scenario, cluster, world, nodeOf, figuresOf, fill, find } = await beginSearch(
+    1,
+    WITHOUT_REPAIR,
+  );
+  const retainedSince = () => nodeOf('n1').feed.retention.retainedSince(0 as KeyspaceNumber) ?? 0;
+  await fill(20);
+  await world.runFor(2 * UPKEEP_MS);
+  const { saves } = figuresOf('n1');
+  await world.runFor(RELEASE_DELAY_MS + MINUTE_MS);
+  const first = retainedSince();
+  ok(first > 0);
+  await scenario.send('n1', 'SET', 'other', 'value');
+  await world.runFor(10 * MINUTE_MS + RELEASE_DELAY_MS);
+  ok(retainedSince() > first);
+  equal(figuresOf('n1').saves, saves, 'an unchanged index is not written again');
+  await world.settle(cluster.stop('n1'));
+  await scenario.start('n1');
+  equal((await find('n1')).length, 22);
+  deepEqual([figuresOf('n1').loads, figuresOf('n1').copies], [1, 0]);
+});
+
+test('a dropped index soon leaves no memory, no file and no consumer', async () => {
+  const { scenario, cluster, world, diskOf, figuresOf, fill, find } = await beginSearch(
+    3,
+    WITHOUT_REPAIR,
+  );
+  const listFiles = async () => {
+    return (await world.settle(diskOf('n2').list())).filter(parseIndexFileName);
+  };
+  await fill(20);
+  await find('n2');
+  await world.runFor(UPKEEP_MS);
+  equal((await listFiles()).length, 1);
+  equal(cluster.node('n3')?.metrics().consumers.length, 2);
+  await scenario.send('n3', 'FT.DROPINDEX', 'docs');
+  await world.runFor(MINUTE_MS + 2 * UPKEEP_MS);
+  deepEqual([await listFiles(), figuresOf('n2').memoryBytes], [[], 0]);
+  deepEqual(cluster.node('n3')?.metrics().consumers, []);
+});
+
+test('the indexes of the nodes do not count among the 256 consumers', async () => {
+  const { world, nodeOf, find } = await beginSearch(1, WITHOUT_REPAIR);
+  const { consumers } = nodeOf('n1').feed;
+  await find('n1');
+  for (let at = 0; at < 256; at++) {
+    await world.settle(consumers.register({ name: `reader${at}`, user: 'default', database: 0 }));
+  }
+  await world.settle(consumers.remove(consumers.find('search:n1:0')?.id as number));
+  deepEqual(await find('n1'), ['doc:1', 'doc:2']);
+  equal(consumers.list().length, 257);
+});

@@ -1,0 +1,122 @@
+// Turns the events of the change feed into the documents of an index: the live fields of a hash, or
+// the text of a JSON value.
+
+import { assert } from '../../../base/assert.ts';
+import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import { Collection } from '../../../parts/datatypes/collection.ts';
+import { isLivePart } from '../../../parts/datatypes/collection-part.ts';
+import { partsOf } from '../../../parts/datatypes/content.ts';
+import { decodeEnvelope, sizeOfValue, typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import type { Steps } from '../../../parts/datatypes/steps.ts';
+import type { PageNumber, Pages } from '../../../parts/datatypes/tree/pages.ts';
+import { coversKey, type IndexDefinition } from '../../../parts/search/definition.ts';
+import type { Source } from '../../../parts/search/source.ts';
+import type { Selection } from '../feed/feed-step.ts';
+import type { KeyEvent } from '../feed/key-events.ts';
+
+/**
+ * A document is read whole after each change. A larger hash is not indexed, because an index
+ * without a prefix would otherwise read every huge hash of its database again and again.
+ */
+const DOCUMENT_BYTES_MAX = 32 * 1024 * 1024;
+const FIELDS_PER_STEP = 1_024;
+
+export interface Document {
+  readonly source: Source;
+  /** In cluster time. Both are infinite if there is no such expiry. */
+  readonly expiresAtMs: number;
+  readonly nextFieldExpiryMs: number;
+}
+
+/** Returns what an index reads from the feed. */
+export function selectDocuments(database: number, definition: IndexDefinition): Selection {
+  return {
+    database,
+    prefix: Buffer.from(definition.prefixes.reduce(findCommonPrefix), 'latin1'),
+    hasValues: true,
+    isUrgent: true,
+    isWanted: (value) => isDocument(definition, value),
+    mayRead: (key) => coversKey(definition, key.toString('latin1')),
+  };
+}
+
+function findCommonPrefix(first: string, second: string): string {
+  let length = 0;
+  while (length < first.length && first[length] === second[length]) length += 1;
+  return first.slice(0, length);
+}
+
+function isDocument({ keyType }: IndexDefinition, value: ChunkValue): boolean {
+  return typeOfValue(value) === keyType && sizeOfValue(value) <= DOCUMENT_BYTES_MAX;
+}
+
+/** Decodes one sequence of events, in which the pages of a collection precede its key. */
+export class DocumentDecoder {
+  readonly #definition: IndexDefinition;
+  #pages = new Map<PageNumber, Buffer>();
+
+  constructor(definition: IndexDefinition) {
+    this.#definition = definition;
+  }
+
+  addPages({ pages }: Extract<KeyEvent, { kind: 'pages' }>): void {
+    for (const [number, bytes] of pages) this.#pages.set(number, bytes);
+  }
+
+  /**
+   * Returns the document without the fields that have expired by `nowMs`, or undefined if the key
+   * holds no document.
+   */
+  *decode(
+    { values }: Extract<KeyEvent, { kind: 'key' }>,
+    nowMs: number,
+  ): Steps<Document | undefined> {
+    const pages = this.#pages;
+    if (pages.size > 0) this.#pages = new Map();
+    const [value] = values;
+    if (value === undefined || !isDocument(this.#definition, value)) return undefined;
+    const expiresAtMs = value.expiresAt || Number.POSITIVE_INFINITY;
+    const collection = Collection.open(decodeEnvelope(value.value).head, new ReadOnlyPages(pages));
+    const fields = new Map<string, Buffer>();
+    let nextFieldExpiryMs = Number.POSITIVE_INFINITY;
+    let count = 0;
+    for (const part of partsOf(collection)) {
+      if (part.kind === 'element') {
+        return { source: { type: 'json', text: part.value }, expiresAtMs, nextFieldExpiryMs };
+      }
+      assert(part.kind === 'field', 'a document is a hash or a JSON value');
+      if (++count % FIELDS_PER_STEP === 0) yield;
+      if (!isLivePart(part, nowMs)) continue;
+      fields.set(part.field.toString('latin1'), part.value);
+      nextFieldExpiryMs = Math.min(nextFieldExpiryMs, part.expiresAt ?? nextFieldExpiryMs);
+    }
+    if (fields.size === 0) return undefined;
+    return { source: { type: 'hash', fields }, expiresAtMs, nextFieldExpiryMs };
+  }
+}
+
+class ReadOnlyPages implements Pages {
+  readonly #pages: ReadonlyMap<PageNumber, Buffer>;
+
+  constructor(pages: ReadonlyMap<PageNumber, Buffer>) {
+    this.#pages = pages;
+  }
+
+  read(page: PageNumber): Buffer {
+    const bytes = this.#pages.get(page);
+    assert(bytes !== undefined, 'the feed has sent all pages of the collection');
+    return bytes;
+  }
+
+  prefetch(): boolean {
+    return true;
+  }
+
+  write = refuseChange;
+  free = refuseChange;
+  detach = refuseChange;
+}
+
+function refuseChange(): void {
+  assert(false, 'reading a collection changes no page');
+}

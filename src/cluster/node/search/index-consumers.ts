@@ -1,0 +1,72 @@
+// The consumers of the change feed that stand for the indexes of this node: one for each database,
+// however many indexes it has. Each index has its own cursor, and the consumer acknowledges only
+// what all of them have passed.
+
+import type { DiskState } from '../../../dynamo/protocol/disk-state.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { AcknowledgedCursor, Registration } from '../feed/consumers.ts';
+import { type Cursor, listPassedPositions } from '../feed/cursor.ts';
+import type { SearchContext } from './search-context.ts';
+
+/** A node that is down for longer copies its indexes again, so that removals do not pile up. */
+const RETENTION_MS = 3_600_000;
+
+export interface FollowerProgress {
+  /** The oldest cursor to which the index may return. */
+  readonly cursor: Cursor;
+  /** The cluster time at which the index has last advanced. */
+  readonly currentMs: number;
+}
+
+export function registrationOf(map: ClusterMap, database: number) {
+  return {
+    name: `search:${map.nameOf(map.self)}:${database}`,
+    user: '',
+    database,
+    isOfIndexes: true,
+    retentionMs: RETENTION_MS,
+  } satisfies Registration;
+}
+
+/** Returns the ids of this node's consumers by their databases. */
+export function findOwnConsumers(map: ClusterMap): Map<number, number> {
+  const own = new Map<number, number>();
+  for (const { database = 0, id, isOfIndexes, name } of map.topology.consumers ?? []) {
+    if (isOfIndexes && name === registrationOf(map, database).name) own.set(database, id);
+  }
+  return own;
+}
+
+/** Does nothing while an index has no cursor of the consumer. Never rejects. */
+export async function acknowledgeOldest(
+  { feed }: SearchContext,
+  id: number,
+  progress: readonly (FollowerProgress | undefined)[],
+): Promise<void> {
+  const known = progress.filter((each): each is FollowerProgress => each?.cursor.consumer === id);
+  if (known.length === 0 || known.length < progress.length) return;
+  const cursors = known.map(({ cursor, currentMs }) => ({
+    atMs: cursor.atMs,
+    currentMs: Math.floor(currentMs),
+    positions: listPassedPositions(cursor),
+  }));
+  await feed.consumers.acknowledge(id, cursors.reduce(takeOlderParts));
+}
+
+type Acknowledged = Required<AcknowledgedCursor>;
+
+function takeOlderParts(first: Acknowledged, second: Acknowledged): Acknowledged {
+  const positions = [...first.positions].flatMap(([member, state]) => {
+    const other = second.positions.get(member);
+    return other === undefined ? [] : [[member, takeOlderState(state, other)] as const];
+  });
+  return {
+    atMs: Math.min(first.atMs, second.atMs),
+    currentMs: Math.min(first.currentMs, second.currentMs),
+    positions: new Map(positions),
+  };
+}
+
+function takeOlderState(first: DiskState, second: DiskState): DiskState {
+  return (first.run - second.run || first.sequence - second.sequence) <= 0 ? first : second;
+}

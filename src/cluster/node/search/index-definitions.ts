@@ -1,0 +1,122 @@
+// Looks up and changes the definitions of the search indexes, which the topology holds.
+
+import { KvorumError } from '../../../base/errors.ts';
+import { formatRelease, SEARCH_RELEASE } from '../../../base/release.ts';
+import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { type IndexRecord, nameOfIndex } from '../../topology/index-records.ts';
+import { withNextEpoch } from '../../topology/steps.ts';
+import type { AgreedTopology } from '../../topology/topology.ts';
+import type { SearchDependencies } from './search-context.ts';
+
+/** Every change of the topology carries all definitions. This allows about a thousand. */
+const DEFINITIONS_BYTES_MAX = 256 * 1024;
+/** What the encoding adds to a word. */
+const WORD_OVERHEAD_BYTES = 3;
+
+const NOT_UPGRADED = new KvorumError(
+  'NOT_UPGRADED',
+  `search indexes need release ${formatRelease(SEARCH_RELEASE)} on all nodes`,
+  'Upgrade the remaining nodes.',
+);
+const TOO_MANY = new KvorumError(
+  'VALUE_TOO_LARGE',
+  `the definitions of all indexes would exceed ${DEFINITIONS_BYTES_MAX} bytes`,
+  'Drop an index that is not needed.',
+);
+const UNKNOWN = new KvorumError(
+  'NO_ANSWER',
+  'too few voters responded to tell which indexes exist',
+  'Try again; "kvorum status" shows which nodes are down.',
+);
+const UNDECIDED = new KvorumError(
+  'INDETERMINATE',
+  'too few voters agreed on the indexes in time',
+  'The command is safe to retry.',
+);
+
+export interface IndexName {
+  readonly database: number;
+  /** One character for each byte. */
+  readonly name: string;
+}
+
+type Change = (records: readonly IndexRecord[]) => readonly IndexRecord[];
+
+/** If too few voters respond, the methods reject with NO_ANSWER or INDETERMINATE. */
+export class IndexDefinitions {
+  readonly #dependencies: Pick<SearchDependencies, 'controller' | 'map'>;
+
+  constructor(dependencies: Pick<SearchDependencies, 'controller' | 'map'>) {
+    this.#dependencies = dependencies;
+  }
+
+  /** The definitions that this node knows. */
+  get known(): readonly IndexRecord[] {
+    return this.#dependencies.map.topology.indexes ?? [];
+  }
+
+  /** Returns the latest definitions. */
+  async list(): Promise<readonly IndexRecord[]> {
+    if (!(await this.#dependencies.controller.fetchLatest())) throw UNKNOWN;
+    return this.known;
+  }
+
+  findKnown(wanted: IndexName): IndexRecord | undefined {
+    return this.known.find((record) => hasName(record, wanted));
+  }
+
+  /** Asks the members before it denies that an index exists, since this node may have been away. */
+  async find(wanted: IndexName): Promise<IndexRecord | undefined> {
+    return this.findKnown(wanted) ?? (await this.list()).find((each) => hasName(each, wanted));
+  }
+
+  /**
+   * Replaces the words of an index with the result of `change`, which is undefined for no index.
+   * Rejects with NOT_UPGRADED, NO_SUCH_KEYSPACE, VALUE_TOO_LARGE, and the errors of `change`.
+   */
+  async update(
+    wanted: IndexName,
+    change: (words: IndexRecord['words'] | undefined) => IndexRecord['words'] | undefined,
+  ): Promise<void> {
+    const { map } = this.#dependencies;
+    const { database } = wanted;
+    await this.list();
+    await this.#change((records) => {
+      const known = records.find((each) => hasName(each, wanted));
+      const words = change(known?.words);
+      if (words === known?.words) return records;
+      const others = records.filter((each) => each !== known);
+      if (words === undefined) return others;
+      if (!map.hasRelease(SEARCH_RELEASE)) throw NOT_UPGRADED;
+      findKeyspace(map.topology.served, String(database));
+      const next = [...others, { database, words }];
+      if (countBytes(next) > DEFINITIONS_BYTES_MAX) throw TOO_MANY;
+      return next;
+    });
+  }
+
+  /** Drops the indexes of some databases. If this node knows none, it sends no message. */
+  async dropAllIn(databases: readonly number[]): Promise<void> {
+    const isKept = ({ database }: IndexRecord) => !databases.includes(database);
+    if (this.known.every(isKept)) return;
+    await this.#change((records) => (records.every(isKept) ? records : records.filter(isKept)));
+  }
+
+  async #change(change: Change): Promise<void> {
+    const outcome = await this.#dependencies.controller.change((latest): AgreedTopology => {
+      const { indexes: records = [] } = latest;
+      const indexes = change(records);
+      return indexes === records ? latest : { ...withNextEpoch(latest), indexes };
+    });
+    if (outcome.kind !== 'decided') throw UNDECIDED;
+  }
+}
+
+function hasName(record: IndexRecord, { database, name }: IndexName): boolean {
+  return record.database === database && nameOfIndex(record) === name;
+}
+
+function countBytes(records: readonly IndexRecord[]): number {
+  const words = records.flatMap((record) => record.words);
+  return words.reduce((sum, { length }) => sum + length + WORD_OVERHEAD_BYTES, 0);
+}

@@ -1,0 +1,40 @@
+// Saves and restores the definitions of search indexes, for definition-routes.ts. A backup names
+// the keyspace of an index, because a restored keyspace may get another database number.
+
+import { messageOf } from '../../../base/errors.ts';
+import { databaseOf, findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { parseDefinition } from '../../../parts/search/definition.ts';
+import type { DefinitionOutcome, SavedIndex } from '../../api/maintenance.ts';
+import type { Call } from '../route.ts';
+
+type Verdict = Omit<DefinitionOutcome, 'name'>;
+
+export function listSavedIndexes({ view: { store } }: Call): SavedIndex[] {
+  return (store.search?.definitions.known ?? []).flatMap(({ database, words }) => {
+    const keyspace = store.keyspaces.find((each) => databaseOf(each) === database);
+    return keyspace === undefined ? [] : { keyspace: keyspace.name, words };
+  });
+}
+
+/** `onConflict` is the verdict if the cluster has another index of the same name. */
+export async function restoreIndex(
+  { view: { store } }: Call,
+  saved: SavedIndex,
+  onConflict: Verdict,
+): Promise<DefinitionOutcome> {
+  const { keyspace, words } = saved;
+  let verdict: Verdict = { result: 'refused', why: 'the node is starting' };
+  try {
+    const { name } = parseDefinition(words.map((word) => Buffer.from(word, 'latin1')));
+    const database = databaseOf(findKeyspace(store.keyspaces, keyspace));
+    await store.search?.definitions.update({ database, name }, (known) => {
+      if (known === undefined) verdict = { result: 'written' };
+      else if (JSON.stringify(known) === JSON.stringify(words)) verdict = { result: 'identical' };
+      else verdict = onConflict;
+      return verdict.result === 'written' ? words : known;
+    });
+  } catch (error) {
+    verdict = { result: 'refused', why: messageOf(error) };
+  }
+  return { name: String(words[0]), ...verdict };
+}

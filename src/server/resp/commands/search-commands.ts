@@ -1,0 +1,300 @@
+// The commands of search: FT.CREATE, FT.SEARCH and their relatives. Any node answers for the whole
+// cluster, from its own copy of the index (cluster/node/search/).
+
+import { KvorumError } from '../../../base/errors.ts';
+import type { IndexName } from '../../../cluster/node/search/index-definitions.ts';
+import type { SearchIndexes } from '../../../cluster/node/search/search-indexes.ts';
+import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
+import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
+import { parseDefinition } from '../../../parts/search/definition.ts';
+import { SearchError } from '../../../parts/search/option-reader.ts';
+import type { SearchIndex } from '../../../parts/search/search-index.ts';
+import { parseSearchRequest } from '../../../parts/search/search-request.ts';
+import { withCommand } from '../../../redis/commands/call.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { deleteKeys } from '../../../redis/commands/keys/keys.ts';
+import {
+  error,
+  errorWithBytes,
+  isError,
+  lineWithBytes,
+  OK,
+  type Reply,
+} from '../../../redis/commands/replies/reply.ts';
+import { infoReply, searchReply } from '../../../redis/commands/search/search-replies.ts';
+import { inBatches, TimeSlices } from '../../../redis/commands/time-slices.ts';
+import { KEYLESS } from '../../../redis/commands/trait-families.ts';
+import type { RowTraits } from '../../../redis/commands/traits.ts';
+import {
+  type ClientCall,
+  type ServerRow,
+  serverCommands,
+} from '../../../redis/server-state/client-call.ts';
+
+/** The documents that a query reads at once, and the keys that FT.DROPINDEX deletes at once. */
+const FETCHED_KEYS_MAX = 256;
+const DELETED_KEYS_MAX = 1_000;
+
+/** Limits the evaluation of a query without TIMEOUT. A scan of a million vectors takes a second. */
+const DEFAULT_TIMEOUT_MS = 60_000;
+const COUNT_ALL = ['*', 'LIMIT', '0', '0'].map(toBuffer);
+
+// Libraries compare these texts with those of Redis.
+const INDEX_EXISTS = new SearchError('Index already exists');
+const UNKNOWN_INDEX = new SearchError('Unknown index name');
+const TIMED_OUT = new SearchError('Timeout limit was reached');
+
+const CLIENT_GONE = new KvorumError('CLOSED', 'the client has disconnected', 'Connect again.');
+const NOT_OPEN = error('LOADING the node has not opened its indexes yet');
+const NO_KEY_PERMISSION = error(
+  'NOPERM this user has no permissions to delete one of the documents of the index',
+);
+
+/** A barrier sees the earlier writes of its pipeline, and none of the later writes. */
+const INDEX_USE: RowTraits = {
+  ...KEYLESS,
+  order: 'barrier',
+  inTransaction: 'inspection',
+  inScript: 'unsupported',
+  wholeKeyspaces: 'selected',
+};
+const INDEX_CHANGE: RowTraits = { ...INDEX_USE, inTransaction: 'independent' };
+const INDEX_DROP: RowTraits = { ...INDEX_USE, inTransaction: 'refused' };
+
+type SearchHandler = (call: ClientCall, search: SearchIndexes) => Promise<Reply>;
+type SearchRow = Omit<ServerRow, 'keys' | 'run' | 'since'> & { readonly run: SearchHandler };
+
+const ROWS: readonly SearchRow[] = [
+  {
+    name: 'ft.create',
+    arity: -2,
+    flags: 'write',
+    traits: INDEX_CHANGE,
+    categories: '@write @slow @search',
+    syntax: 'index [ON HASH | JSON] [PREFIX count prefix ...] SCHEMA field [AS name] type ...',
+    summary: 'Defines an index on hashes or JSON documents for the whole cluster.',
+    run: createIndex,
+  },
+  {
+    name: 'ft.alter',
+    arity: -6,
+    flags: 'write',
+    traits: INDEX_CHANGE,
+    categories: '@write @slow @search',
+    syntax: 'index SCHEMA ADD field [AS name] type ...',
+    summary: 'Adds fields to an index, which is then built again.',
+    run: alterIndex,
+  },
+  {
+    name: 'ft.dropindex',
+    arity: -2,
+    flags: 'write',
+    traits: INDEX_DROP,
+    categories: '@write @slow @dangerous @search',
+    syntax: 'index [DD]',
+    summary: 'Drops an index. With DD, it also deletes its documents.',
+    complexity: 'O(1), or O(N) for N deleted documents',
+    run: (call, search) => dropIndex(call, search, hasOption(call, 'DD')),
+  },
+  {
+    name: 'ft.drop',
+    arity: -2,
+    flags: 'write',
+    traits: INDEX_DROP,
+    categories: '@write @slow @dangerous @search',
+    syntax: 'index [KEEPDOCS]',
+    summary: 'The earlier form of FT.DROPINDEX. It deletes the documents by default.',
+    complexity: 'O(N) for N deleted documents',
+    run: (call, search) => dropIndex(call, search, !hasOption(call, 'KEEPDOCS')),
+  },
+  {
+    name: 'ft.search',
+    arity: -3,
+    flags: 'readonly',
+    traits: { ...INDEX_USE, carriesData: true },
+    categories: '@read @slow @search',
+    syntax: 'index query [NOCONTENT] [RETURN count field ...] [SORTBY field] [LIMIT offset count]',
+    summary: 'Finds documents. The query sees every write that was acknowledged before it.',
+    complexity: 'O(N) for N candidates, and for N keys that have changed since the last query',
+    run: runQuery,
+  },
+  {
+    name: 'ft.info',
+    arity: 2,
+    flags: 'readonly',
+    traits: INDEX_USE,
+    categories: '@read @slow @search',
+    syntax: 'index',
+    summary: 'Describes an index, and counts its documents exactly.',
+    run: describeIndex,
+  },
+  {
+    name: 'ft._list',
+    arity: 1,
+    flags: 'readonly',
+    traits: { ...INDEX_USE, inTransaction: 'independent' },
+    categories: '@admin @slow @search',
+    summary: 'Lists the indexes of the database.',
+    run: listIndexes,
+  },
+];
+
+export const SEARCH_COMMANDS = serverCommands(
+  'search',
+  ROWS.map((row) => ({
+    ...row,
+    keys: NO_KEYS,
+    since: '8.0.0',
+    async run(call) {
+      const { search } = call.store;
+      if (search === undefined) return NOT_OPEN;
+      try {
+        return await row.run(call, search);
+      } catch (thrown) {
+        if (thrown instanceof SearchError) return errorWithBytes(thrown.message);
+        throw thrown;
+      }
+    },
+  })),
+);
+
+async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
+  const name = indexNameOf(call);
+  parseDefinition(call.args.slice(1));
+  await search.definitions.update(name, (words) => {
+    if (words !== undefined) throw INDEX_EXISTS;
+    return call.args.slice(1).map(toByteString);
+  });
+  search.build(name);
+  return OK;
+}
+
+async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
+  const name = indexNameOf(call);
+  const [schema, add, ...fields] = call.args.slice(2).map(toByteString);
+  if (`${schema} ${add}`.toUpperCase() !== 'SCHEMA ADD') {
+    return error('ERR FT.ALTER supports only SCHEMA ADD after the name of the index');
+  }
+  await search.definitions.update(name, (words) => {
+    if (words === undefined) throw UNKNOWN_INDEX;
+    const altered = [...words, ...fields];
+    parseDefinition(altered.map(toBuffer));
+    return altered;
+  });
+  search.build(name);
+  return OK;
+}
+
+/** The documents are deleted first, so that the command can be repeated after a failure. */
+async function dropIndex(call: ClientCall, search: SearchIndexes, deletesDocuments: boolean) {
+  const name = indexNameOf(call);
+  if (deletesDocuments) {
+    const failure = await deleteDocuments(call, await openIndex(call, search));
+    if (failure !== undefined) return failure;
+  }
+  await search.definitions.update(name, (words) => {
+    if (words === undefined) throw UNKNOWN_INDEX;
+    return undefined;
+  });
+  return OK;
+}
+
+/** Looks for the only option of a command. Some clients send an empty argument in its place. */
+function hasOption({ args }: ClientCall, option: string): boolean {
+  const words = args.slice(2).filter(({ length }) => length > 0);
+  if (words.every((word) => toByteString(word).toUpperCase() === option)) return words.length > 0;
+  throw new SearchError('Unknown argument');
+}
+
+async function deleteDocuments(call: ClientCall, index: SearchIndex): Promise<Reply | undefined> {
+  const slices = new TimeSlices(call.server.clock);
+  const keys = await slices.filter(index.keys(), () => true);
+  const mayDelete = findKeyPermission(call, 'delete');
+  if (mayDelete !== undefined && (await slices.filter(keys, mayDelete)).length < keys.length) {
+    return NO_KEY_PERMISSION;
+  }
+  for (const some of inBatches([keys], DELETED_KEYS_MAX)) {
+    const args = [call.args[0] as Buffer, ...some.map(toBuffer)];
+    const reply = await deleteKeys(withCommand(call, call.command, args));
+    if (isError(reply)) return reply;
+  }
+  return undefined;
+}
+
+async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply> {
+  const { args, server, session, store } = call;
+  const name = indexNameOf(call);
+  const opened = await search.open(name, (definition) => {
+    return parseSearchRequest(definition, args.slice(2));
+  });
+  if (opened === undefined) throw new SearchError(`${name.name}: no such index`);
+  const { index, prepared: request } = opened;
+  const endMs = server.clock.monotonicMs() + (request.timeoutMs || DEFAULT_TIMEOUT_MS);
+  const checkActive = () => {
+    if (session.isClosed) throw CLIENT_GONE;
+    if (server.clock.monotonicMs() > endMs) throw TIMED_OUT;
+  };
+  const steps = index.search(request, {
+    nowMs: store.wallMs(),
+    mayRead: findKeyPermission(call, 'read'),
+    replyBytesMax: commandLimits().replyBytesMax,
+  });
+  const page = await search.run(steps, checkActive);
+  for (;;) {
+    const keys = page.wantedKeys(FETCHED_KEYS_MAX);
+    if (keys.length === 0) return searchReply(page, session.protocol);
+    await opened.readDocuments(keys, (key, source) => search.run(page.accept(key, source)));
+    if (session.isClosed) throw CLIENT_GONE;
+  }
+}
+
+async function describeIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
+  const index = await openIndex(call, search);
+  const documents = await countDocuments(call, search, index);
+  const progress = { documents, isIndexing: false, percentIndexed: 1 };
+  return infoReply(index, progress, call.session.protocol);
+}
+
+/** Counts the documents that the user may read. */
+async function countDocuments(call: ClientCall, search: SearchIndexes, index: SearchIndex) {
+  const nowMs = call.store.wallMs();
+  const mayRead = findKeyPermission(call, 'read');
+  if (mayRead === undefined) return await search.run(index.count(nowMs));
+  const request = parseSearchRequest(index.definition, COUNT_ALL);
+  return (await search.run(index.search(request, { nowMs, mayRead }))).total;
+}
+
+async function listIndexes(call: ClientCall, search: SearchIndexes): Promise<Reply> {
+  const database = databaseAt(call.store.keyspaces, call.keyspace);
+  const records = (await search.definitions.list()).filter((each) => each.database === database);
+  return { kind: 'set', items: records.map(({ words }) => lineWithBytes('simple', words[0]!)) };
+}
+
+async function openIndex(call: ClientCall, search: SearchIndexes): Promise<SearchIndex> {
+  const opened = await search.open(indexNameOf(call), () => undefined);
+  if (opened === undefined) throw UNKNOWN_INDEX;
+  return opened.index;
+}
+
+/** Returns the test for the keys that the user may use, or undefined if the user may use all. */
+function findKeyPermission(call: ClientCall, use: 'read' | 'delete') {
+  const { mayAll, rights } = call.session.account;
+  if (mayAll) return undefined;
+  const keyspaces = [databaseAt(call.store.keyspaces, call.keyspace)];
+  return (key: string): boolean => {
+    const keys = [{ key: toBuffer(key), reads: use === 'read', writes: use === 'delete' }];
+    return rights.denial({ command: call.command.name, keys, keyspaces }) === undefined;
+  };
+}
+
+function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {
+  return { database: databaseAt(store.keyspaces, keyspace), name: toByteString(args[1] as Buffer) };
+}
+
+function toByteString(word: Buffer): string {
+  return word.toString('latin1');
+}
+
+function toBuffer(byteString: string): Buffer {
+  return Buffer.from(byteString, 'latin1');
+}

@@ -1,0 +1,21 @@
+// Recognizes the search indexes of a source. An import copies their documents, which are ordinary
+// keys. It does not copy their definitions, which each module stores in a private format, and says
+// so.
+
+import type { LoggedCommand } from './logged-command.ts';
+
+export const INDEXES_NOTE =
+  'The source has search indexes. Their documents are copied, but not their definitions: ' +
+  'run FT.CREATE on the target, unless your application does so when it starts.';
+
+/** The names under which RediSearch and valkey-search store definitions in an RDB file. */
+export const INDEX_MODULES: readonly string[] = ['ft_index0', 'Vk-Search'];
+
+/** RediSearch replicates variants of the commands, such as FT._CREATEIFNX. */
+const DEFINITION_COMMAND = /^_?ft\._?(create|alter|dropindex|alias(add|del|update))(ifn?x)?$/;
+
+/** Whether a logged command changes the definition of an index, and no key. */
+export function changesOnlyIndex({ name, words }: LoggedCommand): boolean {
+  const deletesDocuments = name.includes('drop') && `${words[2]}`.toUpperCase() === 'DD';
+  return DEFINITION_COMMAND.test(name) && !deletesDocuments;
+}
