@@ -38,7 +38,11 @@ const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;
 const ASCII_MAX = 0x7f;
 
-const SHORT_ESCAPES = Buffer.from('"\\/bfnrt');
+const SHORT_ESCAPES = new Set(Buffer.from('"\\/bfnrt'));
+/** The value of each byte as a hexadecimal digit, or NaN. */
+const HEX_DIGITS = Array.from({ length: 256 }, (_, byte) =>
+  Number.parseInt(String.fromCharCode(byte), 16),
+);
 const UINT64_MAX = 2n ** 64n - 1n;
 /** The length of the longest integer of 64 bits. */
 const INTEGER_LENGTH_MAX = 20;
@@ -217,7 +221,7 @@ class Parser {
   /** Checks what follows a backslash. A surrogate must have its partner, as UTF-8 requires. */
   #skipEscape(): void {
     const letter = this.#takeInString();
-    if (SHORT_ESCAPES.includes(letter)) return;
+    if (SHORT_ESCAPES.has(letter)) return;
     if (letter !== LOWER_U) this.#fail('invalid escape');
     const unit = this.#readCodeUnit();
     if (unit < 0xd800 || unit > 0xdfff) return;
@@ -232,7 +236,7 @@ class Parser {
   #readCodeUnit(): number {
     let unit = 0;
     for (let count = 0; count < 4; count++) {
-      unit = 16 * unit + Number.parseInt(String.fromCharCode(this.#takeInString()), 16);
+      unit = 16 * unit + (HEX_DIGITS[this.#takeInString()] as number);
     }
     return Number.isNaN(unit) ? this.#fail('invalid escape') : unit;
   }

@@ -14,24 +14,28 @@ export class PathBudget {
   #stepEnd = STEP_VALUES;
 
   /**
-   * Counts visits to values, or to states of a regular expression. Returns whether the caller
-   * should end its step. Throws JsonError once the budget is used up.
+   * Counts visits to values, or to states of a regular expression. Throws JsonError once the budget
+   * is used up.
    */
-  spend(work: number): boolean {
+  charge(work: number): void {
     this.#spent += work;
-    if (this.#spent < this.#stepEnd) return false;
-    if (this.#spent > PATH_WORK_MAX) {
-      throw new JsonError(
-        `ERR the path needs more than ${PATH_WORK_MAX} steps on this document. ` +
-          'Use fewer descents (..), filters or regular expressions.',
-      );
-    }
-    this.#stepEnd = this.#spent + STEP_VALUES;
-    return true;
+    if (this.#spent <= PATH_WORK_MAX) return;
+    throw new JsonError(
+      `ERR the path needs more than ${PATH_WORK_MAX} steps on this document. ` +
+        'Use fewer descents (..), filters or regular expressions.',
+    );
   }
 
-  /** Like spend(), for a pass over a text. */
-  spendOnText(text: string): boolean {
-    return this.spend(text.length / CHARACTERS_PER_VISIT);
+  /** Like charge(), for a pass over a text. */
+  chargeText(text: string): void {
+    this.charge(text.length / CHARACTERS_PER_VISIT);
+  }
+
+  /** Like charge(), for a caller that can pause. It must do so if the result is true. */
+  spend(work: number): boolean {
+    this.charge(work);
+    if (this.#spent < this.#stepEnd) return false;
+    this.#stepEnd = this.#spent + STEP_VALUES;
+    return true;
   }
 }

@@ -106,6 +106,14 @@ test('a costly path runs in steps, and ends with its budget', () => {
   ok(steps > 10);
 });
 
+test('the work of comparing large values ends steps too', () => {
+  const numbers = new Array<number>(5_000).fill(1);
+  ok(
+    [...selectInSteps(parsePath('$[0][?($[1] == $[1])]').segments, [[1, 2, 3, 4], numbers])]
+      .length >= 3,
+  );
+});
+
 test('a damaged path gives values or an error reply', () => {
   const samples = Object.keys(CASES).map((path) => Buffer.from(path));
   let selectedCount = 0;

@@ -125,7 +125,7 @@ class Selection {
     if (term.kind === 'value') return value === undefined ? [] : [value];
     if (isContainer(value)) return [BigInt(sizeOf(value))];
     if (typeof value !== 'string') return [];
-    this.#budget.spendOnText(value);
+    this.#budget.chargeText(value);
     return [BigInt(countCodePoints(value))];
   }
 
@@ -140,7 +140,7 @@ class Selection {
 
   /** Returns the sign of the difference, or NaN if the values have no order. */
   #order(a: Json, b: Json): number {
-    if (typeof a === 'string') this.#budget.spendOnText(a);
+    if (typeof a === 'string') this.#budget.chargeText(a);
     if (a === b) return 0;
     const isOrdered = isNumber(a) ? isNumber(b) : typeof a === typeof b && typeof a !== 'object';
     if (!isOrdered || a === null || b === null) return Number.NaN;
@@ -148,7 +148,7 @@ class Selection {
   }
 
   #compile(test: Test, source: string): Regex | undefined {
-    this.#budget.spendOnText(source);
+    this.#budget.chargeText(source);
     const latest = this.#regexes?.get(test);
     if (latest?.source === source) return latest.regex;
     const regex = compileRegex(source, this.#budget);

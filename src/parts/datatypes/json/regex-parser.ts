@@ -57,18 +57,18 @@ const CODE_POINT = /\\(?:[xu]\{([\da-fA-F]+)\}|x([\da-fA-F]{2})|u([\da-fA-F]{4})
 const POSIX_CLASS = /\[:(\w+):\]/y;
 
 /** Throws SyntaxError if the expression is invalid. `onPattern` runs before each new RegExp. */
-export function parseRegex(source: string, onPattern: () => void): RegexNode {
+export function parseRegex(source: string, onPattern: (pattern: string) => void): RegexNode {
   return new RegexParser(source, onPattern).parse();
 }
 
 class RegexParser {
   readonly #source: string;
-  readonly #onPattern: () => void;
+  readonly #onPattern: (pattern: string) => void;
   readonly #patterns = new Map<string, RegExp>();
   #at = 0;
   #flags = '';
 
-  constructor(source: string, onPattern: () => void) {
+  constructor(source: string, onPattern: (pattern: string) => void) {
     this.#source = source;
     this.#onPattern = onPattern;
   }
@@ -178,7 +178,7 @@ class RegexParser {
     const key = `${this.#flags}/${source}`;
     let pattern = this.#patterns.get(key);
     if (pattern === undefined) {
-      this.#onPattern();
+      this.#onPattern(source);
       pattern = new RegExp(source, `${this.#flags}vy`);
       this.#patterns.set(key, pattern);
     }

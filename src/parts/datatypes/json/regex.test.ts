@@ -61,4 +61,5 @@ test('large expressions are refused', () => {
   throws(() => search('((a{100}){100}){100}', 'a'), /more than 10000 parts/);
   throws(() => search('(){999999999999}', 'a'), /more than 10000 parts/);
   throws(() => search('('.repeat(1_000), 'a'), /nested groups/);
+  throws(() => search(`[${'\\w'.repeat(51)}]`, 'a'), /too many different Unicode classes/);
 });

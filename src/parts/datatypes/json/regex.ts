@@ -12,6 +12,8 @@ import { JsonError } from './value.ts';
 export const REGEX_SIZE_MAX = 10_000;
 /** Compiling the test of a character costs as much as this many visits of states. */
 const PATTERN_WORK = 1_000;
+/** A Unicode property takes a tenth of a millisecond to compile, and `\w` has four of them. */
+const PROPERTIES_MAX = 200;
 
 interface State {
   readonly kind: 'character' | 'assertion' | 'fork' | 'accept';
@@ -24,12 +26,18 @@ interface State {
 /** Returns undefined for an invalid expression, which in Redis matches nothing. */
 export function compileRegex(source: string, budget: PathBudget): Regex | undefined {
   checkSize(source.length);
-  budget.spend(source.length);
+  budget.charge(source.length);
+  let propertyCount = 0;
+  const chargePattern = (pattern: string) => {
+    const count = pattern.match(/\\p\{/gi)?.length ?? 0;
+    budget.charge(PATTERN_WORK * (1 + count));
+    propertyCount += count;
+    if (propertyCount > PROPERTIES_MAX) {
+      throw new JsonError('ERR a regular expression has too many different Unicode classes');
+    }
+  };
   try {
-    return new Regex(
-      parseRegex(source, () => budget.spend(PATTERN_WORK)),
-      budget,
-    );
+    return new Regex(parseRegex(source, chargePattern), budget);
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;
     throw error;
@@ -44,7 +52,7 @@ export class Regex {
 
   constructor(root: RegexNode, budget: PathBudget) {
     this.#start = this.#build(root, this.#accept);
-    budget.spend(this.#size);
+    budget.charge(this.#size);
   }
 
   /** Returns whether the expression matches the whole text, or else any part of it. */

@@ -71,9 +71,9 @@ export function isEqual(
   a: Json,
   b: Json,
   isSameScalar: (a: Json, b: Json) => boolean,
-  budget: { spend(work: number): unknown },
+  budget: { charge(work: number): void },
 ): boolean {
-  budget.spend(1);
+  budget.charge(1);
   if (!isContainer(a)) return !isContainer(b) && isSameScalar(a, b);
   if (!isContainer(b) || Array.isArray(a) !== Array.isArray(b)) return false;
   if (sizeOf(a) !== sizeOf(b)) return false;

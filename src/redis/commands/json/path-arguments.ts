@@ -56,7 +56,7 @@ export function* mapMatches<Result>(
   for (const match of matches) {
     // A path may select a scalar twice, which the first call has then replaced.
     const value = isContainer(match.value) ? match.value : (document.get(match) as Json);
-    if (typeof value === 'string' && budget.spendOnText(value)) yield;
+    if (typeof value === 'string') budget.chargeText(value);
     if (budget.spend(1 + (isContainer(value) ? sizeOf(value) : 0))) yield;
     results.push(yield* stepsOf(convert(value, match)));
   }

@@ -219,6 +219,10 @@ export function getSizes({ args }: Call, documents: DocumentKeys): Steps<Reply> 
   });
 }
 
+function isSame(a: Json, b: Json): boolean {
+  return a === b;
+}
+
 export function* findInArrays(call: Call, documents: DocumentKeys): Steps<Reply> {
   const { args } = call;
   const [start = 0, stop = 0] = args.slice(4, 6).map(parseIndex);
@@ -232,8 +236,8 @@ export function* findInArrays(call: Call, documents: DocumentKeys): Steps<Reply>
       // A stop of 0 means the end of the array.
       const end = stop > 0 ? Math.min(stop, length) : length + stop;
       for (let index = Math.max(first, 0); index < end; index++) {
-        if (budget.spend(0)) yield;
-        if (isEqual(array[index] as Json, wanted, (a, b) => a === b, budget)) return index;
+        if (budget.spend(1)) yield;
+        if (isEqual(array[index] as Json, wanted, isSame, budget)) return index;
       }
       return -1;
     },
