@@ -347,6 +347,7 @@ export class TombstoneCollector {
     const keyspace = deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
     if (keyspace === undefined || this.#options.member.isBusy(slot)) return RETRY_INTERVALS;
     if (this.#options.member.isInPurge(slot, nowMs)) return RETRY_INTERVALS;
+    if (this.#context.replica.loads.isHeld(slot.keyspace)) return RETRY_INTERVALS;
     // A fallback removes its copies when their owners have them, so it purges nothing.
     if (!view.holders(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
     const primaries = view.primaries(keyspace, slot.slot);

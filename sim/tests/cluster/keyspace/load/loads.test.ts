@@ -71,6 +71,15 @@ test('on six nodes, each key reaches its three primaries from any node', async (
   await s.expect(keys.slice(0, -1), 'n2');
 });
 
+test('more tables than there are levels may overlap', async () => {
+  const s = await LoadScenario.start({ size: 1 });
+  for (let batch = 0; batch < 20; batch++) {
+    deepEqual(await s.load(createStrings(20, `${batch}:`)), {});
+  }
+  equal(await s.send('n1', 'DBSIZE'), 400);
+  await s.expect([0, 19].flatMap((batch) => createStrings(2, `${batch}:`)));
+});
+
 test('keys and fields expire, and only strings get the default expiry', async () => {
   const s = await LoadScenario.start({ keyspaces: [{ ...DEFAULT_KEYSPACE, ttlMs: 90_000 }] });
   const expiresAt = Math.floor(s.node().wallMs()) + 2_000;
