@@ -64,6 +64,19 @@ export const SMALL_BOUNDS: Readonly<Record<string, Bounds>> = {
     budget: { crash: 1, campaign: 1 },
     delays: 0,
   },
+  'a lease begins while an entry is under way': {
+    start: 'led',
+    prelude: ['1 grant to 2', '0 propose'],
+    budget: { grant: 1, acquire: 1, lose: 1 },
+    delays: 1,
+    slowChores: ['apply'],
+  },
+  'a leader is replaced during a lease': {
+    start: 'led',
+    prelude: ['0 grant to 2', '1 grant to 2', '2 acquire', '0 offer'],
+    budget: { campaign: 1, lose: 1 },
+    delays: 0,
+  },
   // Figure 8 in Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm".
   'a leader replicates an entry of an earlier term': {
     start: 'led',

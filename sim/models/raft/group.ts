@@ -10,6 +10,7 @@ import { lastOf } from '../../../src/log/raft/log-state.ts';
 import { maySucceed } from '../../../src/log/raft/transfer.ts';
 import type { Model } from '../model-search.ts';
 import { EMPTY_HISTORY, formatPosition, type History, withDecision } from './history.ts';
+import { LEASE_KINDS, listLeaseStimuli, withoutForgottenLease } from './lease.ts';
 import {
   createMember,
   type Disk,
@@ -41,6 +42,7 @@ export interface Group {
 export const KINDS = [
   ...PLAIN_KINDS,
   ...(['deliver', 'repeat', 'lose', 'campaign', 'transfer', 'suspect', 'ask', 'rebuild'] as const),
+  ...LEASE_KINDS,
 ] as const;
 export type Kind = (typeof KINDS)[number];
 
@@ -134,6 +136,11 @@ function eventsOfMember(
       if (group.members.some((other) => other !== member && holdsUpRebuild(other))) return [];
       return [eventOf({ kind, objects: group.members.flatMap(({ durable }) => durable.objects) })];
     }
+    case 'grant':
+    case 'acquire':
+    case 'end-lease':
+    case 'end-grant':
+      return listLeaseStimuli(group.members, kind, member).map((each) => eventOf(each));
     case 'lose-disk':
     case 'roll-back':
       return isMinorityWith(group, self, isDamaged) ? [eventOf({ kind })] : [];
@@ -191,7 +198,7 @@ function isAwaited(members: readonly Member[], { kind, run, to }: Message): bool
 }
 
 export function withReaction(group: Group, event: Event, reaction: Reaction): Group {
-  const members = group.members.with(event.member, reaction.member);
+  const members = withoutForgottenLease(group.members.with(event.member, reaction.member));
   const consumed = event.consumed === undefined ? -1 : group.messages.indexOf(event.consumed);
   const messages = group.messages.concat(reaction.messages).filter((message, at) => {
     return at !== consumed && isAwaited(members, message);
@@ -208,6 +215,7 @@ export function withReaction(group: Group, event: Event, reaction: Reaction): Gr
 function describe({ consumed, kind, member, stimulus }: Event): string {
   if ('to' in stimulus) return `${kind} ${describeMessage(consumed ?? stimulus)}`;
   if (stimulus.kind === 'transfer') return `${member} transfer to ${stimulus.successor}`;
+  if (stimulus.kind === 'grant') return `${member} grant to ${stimulus.holder}`;
   if (stimulus.kind === 'ask') return `${stimulus.from} asks ${member}`;
   return stimulus.kind === 'suspect' ? `${member} ${kind} ${stimulus.other}` : `${member} ${kind}`;
 }

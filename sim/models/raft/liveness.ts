@@ -68,6 +68,7 @@ export class FairSchedule {
   /** Returns whether a new entry was acknowledged. */
   acknowledgeEntry(): boolean {
     const proposed: number[] = [];
+    this.#endLease();
     this.#doAll('suspect', ({ member, stimulus }) => {
       if (stimulus.kind !== 'suspect') return false;
       const isSuspected = this.group.members[member]?.suspects.includes(stimulus.other);
@@ -100,6 +101,12 @@ export class FairSchedule {
       this.#doAll('tick');
     }
     return false;
+  }
+
+  /** A lease ends by itself, even on a member that is down. */
+  #endLease(): void {
+    for (const kind of ['end-lease', 'end-grant'] as const)
+      for (const event of eventsOf(this.group, kind)) this.#play(event);
   }
 
   #leaders() {

@@ -37,6 +37,8 @@ export interface Setup {
   readonly retainsEntries: boolean;
   /** Whether a leader always holds a commit back for the next entry. */
   readonly expectsEntries: boolean;
+  /** A canary: the holder of a lease catches up before the grantors have applied their entries. */
+  readonly grantsAtOnce?: boolean | undefined;
 }
 
 export interface Disk {
@@ -65,6 +67,10 @@ export interface Member extends Pick<Setup, 'expectsEntries'> {
   suspects: readonly number[];
   /** Whether a plain write makes the copies fail the check of the next offer. */
   hasDiverged: boolean;
+  /** The member's running grant, and the entries that it had marked when it granted (lease.ts). */
+  grant: { readonly holder: number; readonly awaited: readonly number[] } | undefined;
+  /** Whether the member answers reads alone. */
+  isHolding: boolean;
   /** The state to which the disk is rolled back. */
   snapshot: Disk;
   /** The disks that were lost or rolled back. Only the oracles read them. */
@@ -109,7 +115,9 @@ export type Stimulus =
   | { readonly kind: 'suspect'; readonly other: number }
   /** An untrusted member asks for a report. */
   | { readonly kind: 'ask'; readonly from: number; readonly run: number }
-  | { readonly kind: 'rebuild'; readonly objects: readonly number[] };
+  | { readonly kind: 'rebuild' | 'acquire'; readonly objects: readonly number[] }
+  | { readonly kind: 'grant'; readonly holder: number }
+  | { readonly kind: 'end-lease' | 'end-grant' };
 
 /** What a member has decided. The oracles judge it (history.ts). */
 export type Decision =
@@ -152,19 +160,27 @@ function processOn(disk: Disk, { members }: Setup, self: number) {
   const id = { keyspace: 0 as KeyspaceNumber, members };
   return {
     raft: createRaft({ id, self, log: disk.log, unheard }),
-    ...{ durable: disk, written: disk, syncs: [], applying: [], retained: undefined, suspects: [] },
+    durable: disk,
+    written: disk,
+    syncs: [],
+    applying: [],
+    retained: undefined,
+    suspects: [],
+    grant: undefined,
+    isHolding: false,
   };
 }
 
 /**
  * The view has no leader to be loyal to, so that pre-votes prevent as few elections as possible.
  */
-export function viewOf({ expectsEntries, retained, suspects }: Member): View {
+export function viewOf({ expectsEntries, grant, retained, suspects }: Member): View {
   return {
     isPresent: () => true,
     isAlive: (member) => !suspects.includes(member),
     rejectsWrites: () => false,
     expectsEntry: expectsEntries,
+    holder: grant?.holder,
     epoch: 0,
     fence: 0,
     mayLead: true,
@@ -319,6 +335,11 @@ class Driver {
         return this.#report(stimulus.from, stimulus.run);
       case 'rebuild':
         return this.#write({ objects: this.#objectsWith(stimulus.objects), isRebuilding: false });
+      case 'grant':
+      case 'acquire':
+      case 'end-lease':
+      case 'end-grant':
+        return this.#handleLease(stimulus);
       case 'snapshot':
         member.snapshot = member.durable;
         return;
@@ -332,6 +353,19 @@ class Driver {
         this.#step({ kind: 'distrust' });
         member.durable = member.written;
         return;
+    }
+  }
+
+  #handleLease(stimulus: Stimulus): void {
+    const { member } = this;
+    member.isHolding = stimulus.kind === 'acquire';
+    if (stimulus.kind === 'acquire') this.#write({ objects: this.#objectsWith(stimulus.objects) });
+    else if (stimulus.kind === 'grant') {
+      const awaited = this.#setup.grantsAtOnce ? [] : marksOf(member);
+      member.grant = { holder: stimulus.holder, awaited };
+    } else if (stimulus.kind === 'end-grant') {
+      member.grant = undefined;
+      this.#step({ kind: 'tick', pace: 'fast' });
     }
   }
 
@@ -368,6 +402,7 @@ class Driver {
     const { raft, run, syncs, written } = member;
     if (action.kind === 'persist') this.#write({ log: action.log });
     else if (action.kind === 'apply') member.applying = action.entries;
+    else if (action.kind === 'skipped') member.isHolding = false;
     else if (action.kind === 'sync') {
       member.syncs = [...syncs, { disk: written, waiter: action.input }];
     } else if (action.kind === 'send') {

@@ -123,6 +123,15 @@ export const ORACLES = {
     return missed === undefined ? undefined : `a read quorum lacks ${formatPosition(missed)}`;
   },
 
+  /** The holder of a lease has applied each committed entry, or marks its keys. */
+  'stale holder': ({ committed, members }) => {
+    const holder = members.find(({ isHolding }) => isHolding);
+    if (holder === undefined) return undefined;
+    const known = [...holder.written.objects, ...marksOf(holder)];
+    const missed = committed.find((position) => !known.includes(position));
+    return missed === undefined ? undefined : `${nameOf(holder)} lacks ${formatPosition(missed)}`;
+  },
+
   /** An entry is trimmed or skipped only after a majority has durably applied it. */
   'trimmed too early': ({ history, members }) => {
     const last = Math.max(history.settled, ...members.map(({ raft }) => raft.log.base));

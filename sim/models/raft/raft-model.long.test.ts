@@ -8,7 +8,7 @@ import { LARGE_BOUNDS, SMALL_BOUNDS } from './bounds.ts';
 import { CANARIES } from './canaries.ts';
 import { type Bounds, searchExhaustively } from './exhaustive-search.ts';
 import { ORACLE_NAMES } from './oracles.ts';
-import { searchRandomly } from './random-search.ts';
+import { type RandomOptions, searchRandomly } from './random-search.ts';
 
 /** Each canary is detected within far fewer seeds. */
 const CANARY_SEEDS_MAX = 1_000;
@@ -28,6 +28,19 @@ test('random schedules keep the log safe and live', (t) => {
   }
   t.diagnostic(`${states} states, ${terms} terms with a commit, ${losses} lost disks`);
   ok(terms > 2 * seeds.length && losses > seeds.length / 2, 'the schedules reach too little');
+});
+
+test('random schedules with read leases leave no holder behind', (t) => {
+  const seeds = seedsFrom(1, 100);
+  let holdingCount = 0;
+  for (const seed of seeds) {
+    const { counterexample, end, shrink } = searchRandomly(seed, { hasLeases: true });
+    if (counterexample !== undefined)
+      fail(`seed ${seed}: ${formatCounterexample(shrink(counterexample))}`);
+    if (end.members.some(({ isHolding }) => isHolding)) holdingCount += 1;
+  }
+  t.diagnostic(`${holdingCount} of ${seeds.length} schedules end with a holder`);
+  ok(holdingCount > seeds.length / 5, 'the schedules reach too little');
 });
 
 async function checkAllSchedules(t: TestContext, bounds: Bounds): Promise<void> {
@@ -60,13 +73,19 @@ test('a long counterexample shrinks to the events that matter', () => {
   fail('no counterexample is long');
 });
 
-for (const [name, step] of Object.entries(CANARIES)) {
-  test(`the oracle "${name}" detects its canary`, () => {
-    const oracles = ORACLE_NAMES.filter((each) => each === name);
-    for (let seed = 1; seed <= CANARY_SEEDS_MAX; seed++) {
-      const { counterexample } = searchRandomly(seed, { step, oracles });
-      if (counterexample?.violation.startsWith(`${name}:`)) return;
-    }
-    fail(`no seed up to ${CANARY_SEEDS_MAX} detects the canary`);
-  });
+function expectViolation(name: string, canary: RandomOptions): void {
+  const oracles = ORACLE_NAMES.filter((each) => each === name);
+  const hasLeases = name === 'stale holder';
+  for (let seed = 1; seed <= CANARY_SEEDS_MAX; seed++) {
+    const { counterexample } = searchRandomly(seed, { ...canary, hasLeases, oracles });
+    if (counterexample?.violation.startsWith(`${name}:`)) return;
+  }
+  fail(`no seed up to ${CANARY_SEEDS_MAX} detects the canary`);
 }
+
+for (const [name, step] of Object.entries(CANARIES))
+  test(`the oracle "${name}" detects its canary`, () => expectViolation(name, { step }));
+
+test('the model detects a grant that does not wait for the marked entries', () => {
+  expectViolation('stale holder', { grantsAtOnce: true });
+});

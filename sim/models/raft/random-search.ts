@@ -9,12 +9,16 @@ import { step } from '../../../src/log/raft/raft.ts';
 import { SimRandom } from '../../world/sim-random.ts';
 import { type Counterexample, EventRates, searchOne, shrink } from '../model-search.ts';
 import { createGroup, type Event, eventsOf, type Group, type Kind, modelOf } from './group.ts';
+import type { LeaseKind } from './lease.ts';
 import { PROBE, withProbe } from './liveness.ts';
 import { CHORES, type Setup } from './member.ts';
 import type { OracleName } from './oracles.ts';
 
 export interface RandomOptions {
   readonly step?: Setup['step'];
+  /** Whether three members grant each other read leases (lease.ts). */
+  readonly hasLeases?: boolean;
+  readonly grantsAtOnce?: boolean;
   readonly oracles?: readonly OracleName[];
 }
 
@@ -31,8 +35,10 @@ const EVENTS_PER_PROBE = 200;
 /** Attempts to draw a possible event, after which a phase ends early. */
 const DRAWS_MAX = 100;
 
+type Rates<Name extends Kind> = Readonly<Record<Name, readonly number[]>>;
+
 /** Candidate relative rates for each kind of event. */
-const RATES: Record<Kind, readonly number[]> = {
+const RATES: Rates<Exclude<Kind, LeaseKind>> = {
   deliver: [300],
   repeat: [0, 0, 20],
   lose: [0, 5, 30],
@@ -61,11 +67,18 @@ const RATES: Record<Kind, readonly number[]> = {
   ask: [0, 30, 30],
   rebuild: [30],
 };
+const RATES_WITH_LEASES: Rates<Kind> = {
+  ...RATES,
+  grant: [10, 50],
+  acquire: [100],
+  'end-lease': [0, 2],
+  'end-grant': [5, 20],
+};
 const DISK_KINDS: readonly Kind[] = ['sync', 'sync-one'];
 
 export function searchRandomly(seed: number, options: RandomOptions = {}): RandomRun {
   const random = new SimRandom(seed);
-  const members = random.pick([
+  const drawn = random.pick([
     [0, 1, 2],
     [0, 1, 2],
     [0, 1, 2],
@@ -73,9 +86,14 @@ export function searchRandomly(seed: number, options: RandomOptions = {}): Rando
     [0, 1, 2, 3],
     [0, 1],
   ]);
+  const members = options.hasLeases ? [0, 1, 2] : drawn;
+  const drawRates = (): EventRates<Kind> => {
+    return new EventRates(random, options.hasLeases ? RATES_WITH_LEASES : RATES);
+  };
   const setup: Setup = {
     step: options.step ?? step,
     members,
+    grantsAtOnce: options.grantsAtOnce,
     expectsEntries: random.chance(0.3),
     immediate: CHORES.filter(() => random.chance(0.5)),
     hasLargeEntries: random.chance(0.5),
@@ -83,13 +101,14 @@ export function searchRandomly(seed: number, options: RandomOptions = {}): Rando
   };
   const start = createGroup(setup, random.chance(0.2));
   const model = withProbe(modelOf(setup, options.oracles), random.pick(setup.members));
-  let [count, phase] = [0, new Phase(random, start)];
+  let count = 0;
+  let phase = new Phase(random, start, drawRates);
   const run = searchOne(model, start, (group) => {
     while (count++ < EVENTS) {
       if (count % EVENTS_PER_PROBE === 0) return PROBE;
       const event = phase.choose(group);
       if (event !== undefined) return event;
-      phase = new Phase(random, group);
+      phase = new Phase(random, group, drawRates);
     }
     return undefined;
   });
@@ -106,14 +125,14 @@ class Phase {
   readonly #lastTerm: number;
   #left: number;
 
-  constructor(random: SimRandom, group: Group) {
+  constructor(random: SimRandom, group: Group, drawRates: () => EventRates<Kind>) {
     const members = group.members.map(({ raft }) => raft.self);
     // Logs diverge when a leader is cut off, the sooner after its election the better.
     const cutOff = members.filter((each) => random.chance(isLeader(group, each) ? 0.5 : 0.1));
     this.#lastTerm = random.chance(0.5) ? lastTermOf(group) : Number.POSITIVE_INFINITY;
     const linkRate = random.pick([0, 0, 0.2]);
     this.#random = random;
-    this.#rates = new EventRates(random, RATES);
+    this.#rates = drawRates();
     this.#stalledLinks = members.map((from) => {
       return members.filter((to) => {
         return cutOff.includes(from) !== cutOff.includes(to) || random.chance(linkRate);

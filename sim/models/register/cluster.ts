@@ -5,6 +5,7 @@
 import { isSameDot } from '../../../src/dynamo/causality/dot.ts';
 import { subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import { ModelLeases } from './lease.ts';
 import { ModelNode, merge, type Put } from './node.ts';
 import type { Rules } from './rules.ts';
 
@@ -19,6 +20,7 @@ export interface Step {
     | 'timeout'
     | 'tick'
     | 'clock'
+    | 'lease'
     | 'crash';
   readonly text: string;
   /** The node that must be up for the step. */
@@ -43,6 +45,8 @@ export class Cluster {
   readonly rules: Rules;
   readonly waiting: WaitingTask[] = [];
   readonly abandonedPuts: Put[] = [];
+  /** The number of commands that have begun, and have no reply yet. */
+  openCount = 0;
   /** The abandoned puts that a task has taken while only one replica had them. */
   readonly #takenPuts: { readonly taskName: string; readonly put: Put }[] = [];
   #runningName = '';
@@ -51,6 +55,7 @@ export class Cluster {
     this.rules = rules;
     this.nodes = clocksMs.map((clockMs, at) => new ModelNode({ clockMs, number: at + 1 }, rules));
     this.replicas = this.nodes.slice(0, 3);
+    for (const node of this.nodes) node.leases = new ModelLeases(this, node);
   }
 
   peersOf(node: ModelNode): ModelNode[] {
@@ -86,10 +91,25 @@ export class Cluster {
     this.run(waiting.task, waiting.name);
   }
 
+  /** Ends what a node was doing. Its tentative puts become ordinary copies. */
+  endTasksOn(node: ModelNode): void {
+    const ended = this.waiting.filter(({ step }) => {
+      return step.node === node && ['local', 'timeout', 'verdict'].includes(step.kind);
+    });
+    for (const waiting of ended) this.waiting.splice(this.waiting.indexOf(waiting), 1);
+    for (const put of node.puts) if (put.state === 'tentative') this.abandon(put);
+  }
+
+  abandon(put: Put): void {
+    put.state = 'abandoned';
+    this.abandonedPuts.push(put);
+  }
+
   /** Returns the node's copy without a tentative value. */
   *takeCopy(node: ModelNode): Task<StoredObject> {
-    const { lastPut } = node;
+    const { lastPut, leases } = node;
     let { copy } = node;
+    if (leases.isWithholding) yield* leases.waitForGrantEnd();
     if (lastPut?.state === 'tentative' && this.rules.awaitsTentativePuts) {
       yield* waitUntil(node, 'has the outcome of its put', () => lastPut.state !== 'tentative');
       copy = merge(copy, lastPut.object);

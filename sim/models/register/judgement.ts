@@ -36,13 +36,16 @@ export interface Observations {
   readonly operations: readonly ObservedOperation[];
   /** A read of each replica after all commands, and after the replicas have been repaired. */
   readonly finalReads: readonly KeyOperation[];
+  /** The first report of lease-oracle.ts, which no exception excuses. */
+  readonly wrongHolder?: string | undefined;
 }
 
 /** Returns undefined if the guarantees hold, and otherwise a report. */
 export function findViolation(
-  { finalReads, operations }: Observations,
+  { finalReads, operations, wrongHolder }: Observations,
   exceptions: readonly Exception[],
 ): string | undefined {
+  if (wrongHolder !== undefined) return wrongHolder;
   const history = operations.flatMap((operation) => {
     if (operation.command.name === 'GET' && operation.reply === undefined) return [];
     if (exceptions.includes('abandoned put') && isReadOfAbandonedPut(operation)) return [];

@@ -31,19 +31,52 @@ interface Outcome {
   readonly order?: WriteOrder;
 }
 
+export interface LeaderOptions {
+  /** Whether the leader sends the check of a write together with its entry. */
+  readonly offersEntries: boolean;
+  /** Whether the leader, too, may apply an entry long after its commit. */
+  readonly holdsCommits?: boolean | undefined;
+}
+
 export class ModelLeader {
   readonly #cluster: Cluster;
   readonly #node: ModelNode;
+  /** The number of entries that each follower has confirmed. */
+  readonly #matchedCounts = new Map<ModelNode, number>();
   readonly #offersEntries: boolean;
+  readonly #holdsCommits: boolean;
   /** An entry that withdraws an offer repeats the previous object. */
   readonly #entries: StoredObject[] = [];
   #committedCount = 0;
   #isBusy = false;
 
-  constructor(cluster: Cluster, node: ModelNode, offersEntries: boolean) {
+  constructor(
+    cluster: Cluster,
+    node: ModelNode,
+    { holdsCommits = false, offersEntries }: LeaderOptions,
+  ) {
+    this.#holdsCommits = holdsCommits;
     this.#offersEntries = offersEntries;
     this.#cluster = cluster;
     this.#node = node;
+  }
+
+  get node(): ModelNode {
+    return this.#node;
+  }
+
+  /** Lets a follower skip the entries that the other two replicas have applied. */
+  skipEntriesOn(follower: ModelNode): void {
+    const count = Math.min(...this.#cluster.peersOf(follower).map((peer) => peer.appliedCount));
+    const { appliedCount, leases, loggedCount } = follower;
+    if (follower === this.#node || count <= appliedCount) return;
+    follower.loggedCount = Math.max(loggedCount, count);
+    follower.appliedCount = count;
+    if (this.#cluster.rules.releasesAfterSkip) leases.release();
+  }
+
+  get committedEntries(): readonly StoredObject[] {
+    return this.#entries.slice(0, this.#committedCount);
   }
 
   get entries(): readonly StoredObject[] {
@@ -81,7 +114,7 @@ export class ModelLeader {
     const [isAccepted] = responses;
     const count = this.#log(isAccepted ? entry : previous);
     if (isAccepted) {
-      this.#committedCount = count;
+      if (this.#mayCommit(count)) this.#committedCount = count;
       return outcome;
     }
     yield* waitUntil(node, 'has withdrawn the offer', () => this.#committedCount >= count);
@@ -120,7 +153,7 @@ export class ModelLeader {
     const markedMs = node.nowMs;
     node.markExpiry(expiryOf(object));
     if (!subsumes(own, object)) {
-      node.store(newer);
+      node.store(newer, this.#cluster.peersOf(node)[0]!.index);
       runMs = node.nowMs;
     }
     for (;;) {
@@ -183,14 +216,25 @@ export class ModelLeader {
   *#append(replica: ModelNode, count: number): Task {
     if (replica === this.#node) {
       yield* waitUntil(replica, 'applies the entry', () => this.#committedCount >= count);
+      if (this.#holdsCommits) yield { kind: 'write', text: 'the held commit ends', node: replica };
     } else {
       yield* send([this.#node, replica], 'the entry', 'write');
       replica.loggedCount = Math.max(replica.loggedCount, count);
       yield* send([replica, this.#node], 'an acknowledgement');
+      this.#matchedCounts.set(replica, Math.max(this.#matchedCounts.get(replica) ?? 0, count));
+      yield* waitUntil(this.#node, 'commits the entry', () => this.#mayCommit(count));
       this.#committedCount = Math.max(this.#committedCount, count);
       yield* send([this.#node, replica], 'the commit', 'write');
     }
-    while (replica.appliedCount < count) replica.store(this.#entries[replica.appliedCount++]!);
+    while (replica.appliedCount < count)
+      replica.store(this.#entries[replica.appliedCount++]!, 'log');
+  }
+
+  /** Whether the holder of a lease has logged the first `count` entries, if there is a holder. */
+  #mayCommit(count: number): boolean {
+    const { holder } = this.#node.leases;
+    if (holder === undefined || !this.#cluster.rules.commitAwaitsHolder) return true;
+    return (this.#matchedCounts.get(holder) ?? 0) >= count;
   }
 }
 

@@ -3,14 +3,16 @@
 import type { ClusterTime } from '../../../src/cluster/node/time/cluster-time.ts';
 import { actorOf, type Dot } from '../../../src/dynamo/causality/dot.ts';
 import { type HybridTime, limitLag, tick } from '../../../src/dynamo/causality/hybrid-clock.ts';
-import { EMPTY_OBJECT, newestLive } from '../../../src/dynamo/causality/siblings.ts';
+import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
 import {
   EXPIRY_MARK_MS,
   mayBeExtended,
 } from '../../../src/dynamo/replication/register/expiry-rules.ts';
+import type { ChangeSource } from '../../../src/dynamo/replication/register/lease-rules.ts';
 import { mayVouch } from '../../../src/dynamo/replication/register/read-rules.ts';
+import type { ModelLeases } from './lease.ts';
 import type { Rules } from './rules.ts';
 
 const NAMES = ['n1', 'n2', 'n3', 'n4'];
@@ -23,6 +25,9 @@ export interface Put {
 
 export class ModelNode {
   readonly name: string;
+  readonly index: number;
+  /** Set by the cluster. */
+  leases!: ModelLeases;
   copy = EMPTY_OBJECT;
   isUp = true;
   /** The wall clock, which may step, and the monotonic clock. */
@@ -30,10 +35,10 @@ export class ModelNode {
   monotonicMs = 0;
   /** The put whose attempt, first or second, was the last that this node has written. */
   lastPut: Put | undefined;
+  readonly puts = new Set<Put>();
   /** The key is marked while fewer entries are applied than logged. */
   loggedCount = 0;
   appliedCount = 0;
-  readonly #number: number;
   readonly #rules: Rules;
   #clusterTime: ClusterTime;
   #expiryMarkUntilMs = 0;
@@ -43,7 +48,7 @@ export class ModelNode {
   constructor({ clockMs, number }: { clockMs: number; number: number }, rules: Rules) {
     this.name = `n${number}`;
     this.clockMs = clockMs;
-    this.#number = number;
+    this.index = number - 1;
     this.#rules = rules;
     this.#clusterTime = this.#startTime(clockMs);
   }
@@ -58,7 +63,7 @@ export class ModelNode {
 
   get mayVouch(): boolean {
     return mayVouch({
-      isTrusted: true,
+      isTrusted: !this.leases.isWithholding,
       isMarked: this.appliedCount < this.loggedCount,
       isExpiryUndecided: this.hasExpiryMark && mayBeExtended(expiryOf(this.copy), this.nowMs),
     });
@@ -95,12 +100,13 @@ export class ModelNode {
     this.#expiryMarkUntilMs = this.nowMs + EXPIRY_MARK_MS;
   }
 
-  store(object: StoredObject): void {
+  store(object: StoredObject, source: ChangeSource): void {
+    if (!subsumes(this.copy, object)) this.leases.noteChange(source);
     this.copy = this.#rules.mergeIntoCopy(this.copy, object);
   }
 
   nextDot(): Dot {
-    return { actor: actorOf(this.#number, 1), counter: ++this.#dotCount };
+    return { actor: actorOf(this.index + 1, 1), counter: ++this.#dotCount };
   }
 
   /** It ignores the times of other nodes, which makes a wrong guess as likely as possible. */

@@ -3,6 +3,7 @@
 import { ok } from 'node:assert/strict';
 import type { HybridTime } from '../../../src/dynamo/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT } from '../../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import { fromAny } from '../../../src/dynamo/protocol/quorum-requirement.ts';
 import {
@@ -24,6 +25,15 @@ interface Attempt {
   /** Whether a peer has accepted the attempt, which the coordinator may never learn. */
   isAcceptedAnywhere: boolean;
   isOverdue: boolean;
+  /** The peers whose verdicts have arrived. */
+  readonly responders: ModelNode[];
+  /** Whether the holder has the attempt, or the grant under which it was sent has ended. */
+  hasPassedHolder: () => boolean;
+}
+
+interface Delivery {
+  readonly object: StoredObject;
+  readonly isFirst: boolean;
 }
 
 export class ModelPut implements Put {
@@ -57,10 +67,12 @@ export class ModelPut implements Put {
       ok(above !== undefined, 'no verdict: only the counters of early releases lack an origin');
       attempt = yield* this.#attempt('the repetition', above);
     }
-    this.state = attempt.verdicts.length > 0 ? 'settled' : 'abandoned';
-    if (this.state === 'settled') return 'OK';
-    this.#cluster.abandonedPuts.push(this);
-    return undefined;
+    if (attempt.verdicts.length === 0) {
+      this.#cluster.abandon(this);
+      return undefined;
+    }
+    this.state = 'settled';
+    return 'OK';
   }
 
   #decide({ isOverdue, verdicts }: Attempt) {
@@ -85,25 +97,49 @@ export class ModelPut implements Put {
     }).object;
     node.copy = this.object;
     node.lastPut = this;
-    const attempt: Attempt = { name, verdicts: [], isAcceptedAnywhere: false, isOverdue: false };
+    node.puts.add(this);
+    const attempt: Attempt = {
+      name,
+      verdicts: [],
+      isAcceptedAnywhere: false,
+      isOverdue: false,
+      responders: [],
+      hasPassedHolder: () => true,
+    };
     this.attempts.push(attempt);
-    for (const peer of this.#cluster.peersOf(node)) this.#cluster.run(this.#store(attempt, peer));
+    this.#sendToPeers(attempt);
     this.#cluster.run(this.#timeOut(attempt));
     yield* waitUntil(node, `counts the copies of ${name}`, () => {
       return attempt.verdicts.length > 0 || attempt.isOverdue;
     });
+    if (this.#cluster.rules.putOutlastsGrant)
+      yield* waitUntil(node, 'may end its put', attempt.hasPassedHolder);
     return attempt;
   }
 
-  *#store(attempt: Attempt, peer: ModelNode): Task {
+  #sendToPeers(attempt: Attempt): void {
+    const cluster = this.#cluster;
     const { object } = this;
+    const { holder } = this.#node.leases;
+    const peers = cluster.peersOf(this.#node);
+    const indexes = peers.map(({ index }) => index);
+    const first = cluster.rules.chooseFirstReceivers(indexes, holder?.index);
+    const hasEnded = this.#node.leases.watchGrant();
+    attempt.hasPassedHolder = () => hasEnded() || attempt.responders.includes(holder!);
+    for (const peer of peers)
+      cluster.run(this.#store(attempt, peer, { isFirst: first.includes(peer.index), object }));
+  }
+
+  *#store(attempt: Attempt, peer: ModelNode, { isFirst, object }: Delivery): Task {
+    if (!isFirst) yield* waitUntil(this.#node, 'has passed the holder', attempt.hasPassedHolder);
     yield* send([this.#node, peer], attempt.name, 'write');
     yield* waitForMarks(peer);
-    peer.store(object);
+    peer.store(object, this.#node.index);
     const verdict = judgePut(object, peer.copy);
     attempt.isAcceptedAnywhere ||= verdict === ACCEPTED;
     yield* send([peer, this.#node], `a verdict on ${attempt.name}`, 'verdict');
     attempt.verdicts.push(verdict);
+    attempt.responders.push(peer);
   }
 
   *#timeOut(attempt: Attempt): Task {
@@ -113,5 +149,8 @@ export class ModelPut implements Put {
     };
     yield { kind: 'timeout', text: `${attempt.name} times out`, node: this.#node, isReady };
     attempt.isOverdue = true;
+    const { leases } = this.#node;
+    if (this.#cluster.rules.releasesAfterFailedPut) leases.release();
+    if (!attempt.hasPassedHolder()) leases.revoke();
   }
 }

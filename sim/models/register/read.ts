@@ -1,4 +1,5 @@
-// A plain GET in the model: a confirmed copy if possible, then a quorum read, and then the leader.
+// A plain GET in the model. It tries the copy of a lease's holder, a confirmed copy, a quorum read,
+// and then the leader.
 
 import { EMPTY_OBJECT, subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
@@ -28,8 +29,12 @@ export class ModelRead {
   }
 
   *run(triesConfirmation: boolean): Task<number | null | 'ask-leader'> {
-    const askedMs = this.#node.nowMs;
-    const found = yield* triesConfirmation ? this.#confirm() : this.#readQuorum();
+    const { copy, leases, nowMs: askedMs } = this.#node;
+    if (triesConfirmation && leases.mayAnswerAlone()) {
+      leases.localReadCount += 1;
+      return readValue(copy, askedMs);
+    }
+    const found = yield* triesConfirmation ? this.#confirm() : this.readQuorum();
     if (found === undefined) return yield* this.run(false);
     const { hasExpiryMark, object } = found;
     const answeredMs = this.#node.nowMs;
@@ -46,7 +51,7 @@ export class ModelRead {
     return { object: one.object, hasExpiryMark: false };
   }
 
-  *#readQuorum(): Task<Found> {
+  *readQuorum(): Task<Found> {
     const node = this.#node;
     const responses = yield* this.#collect('version');
     let object = responses.find(({ replica }) => replica === node)?.object ?? EMPTY_OBJECT;
@@ -84,6 +89,6 @@ export class ModelRead {
 
   *#repair(replica: ModelNode, object: StoredObject): Task {
     yield* send([this.#node, replica], 'a repair', 'write');
-    replica.store(object);
+    replica.store(object, this.#node.index);
   }
 }

@@ -5,10 +5,12 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { isThorough, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import { EXCEPTIONS, type Exception, findViolation, type Observations } from './judgement.ts';
+import { LEASE_CANARIES, LEASE_FAULT_CANARIES } from './lease-canaries.ts';
 import { CANARIES, FAULT_CANARIES } from './rules.ts';
 import { type SearchOptions, searchRandomly } from './search.ts';
 
 const SEEDS = seedsFrom(1, isThorough ? 10_000 : 2_000);
+const LEASE_SEEDS = seedsFrom(1, isThorough ? 20_000 : 1_000);
 /** A node whose clock has stepped back by an hour races an increment. */
 const SLOW_CLOCK_SEED = 5_893;
 /** Each canary is detected within far fewer seeds. */
@@ -54,7 +56,7 @@ test('without faults, every command ends, and the key is linearizable', (t) => {
   for (const seed of [SLOW_CLOCK_SEED, ...SEEDS]) {
     const { explain, scenario } = searchRandomly(seed, HEALTHY);
     if (explain !== undefined) fail(explain());
-    equal(scenario.openCount, 0, `seed ${seed}: a command waits for ever`);
+    equal(scenario.cluster.openCount, 0, `seed ${seed}: a command waits for ever`);
     counts.readsSentToLeader += scenario.readsSentToLeader;
     for (const { attempts } of scenario.puts.values()) counts.repeatedPuts += attempts.length - 1;
   }
@@ -95,4 +97,29 @@ for (const [name, { rules, violation }] of Object.entries(FAULT_CANARIES)) {
   test(`the exceptions do not hide the canary: ${name}`, () => {
     ok(findViolatingRun({ ...FAULTY, rules }, violation));
   });
+}
+
+for (const [name, options, canaries] of [
+  ['without faults', HEALTHY, LEASE_CANARIES],
+  ['with faults', FAULTY, LEASE_FAULT_CANARIES],
+] as const) {
+  test(`a holder that answers reads alone keeps the guarantees, ${name}`, (t) => {
+    let localReadCount = 0;
+    for (const seed of LEASE_SEEDS) {
+      const { explain, scenario } = searchRandomly(seed, { ...options, hasLeases: true });
+      if (explain !== undefined) fail(explain());
+      const { openCount, replicas } = scenario.cluster;
+      ok(options.hasFaults || openCount === 0, `seed ${seed}: a command waits for ever`);
+      for (const { leases } of replicas) localReadCount += leases.localReadCount;
+    }
+    t.diagnostic(`${LEASE_SEEDS.length} schedules with ${localReadCount} local reads`);
+    ok(localReadCount > LEASE_SEEDS.length / 2, 'the schedules reach too little');
+  });
+
+  for (const [canary, rules] of Object.entries(canaries)) {
+    test(`the model detects its canary: ${canary}`, () => {
+      const { violation } = findViolatingRun({ ...options, hasLeases: true, rules }, '');
+      match(violation!, /^(stale holder|holder ahead|not linearizable)/);
+    });
+  }
 }

@@ -14,8 +14,10 @@ import {
   needsExpiryMark,
 } from '../../../src/dynamo/replication/register/expiry-rules.ts';
 import { ACCEPTED, decidePut } from '../../../src/dynamo/replication/register/put-rules.ts';
+import { LEASE_RULES } from './lease-canaries.ts';
 
 export const PRODUCT_RULES = {
+  ...LEASE_RULES,
   decidePut,
   createTime: (clock: TimeSource) => new ClusterTime(clock),
   mayConfirmRun,

@@ -13,9 +13,12 @@ import {
   type KeyOperation,
   type KeyReply,
 } from '../../../test/support/key-races/key-history.ts';
-import { Cluster, type Task } from './cluster.ts';
+import { Cluster, type Task, type WaitingTask } from './cluster.ts';
+import { ForeignPut } from './foreign-put.ts';
 import type { Observations, ObservedOperation } from './judgement.ts';
-import { ModelLeader } from './leader.ts';
+import { type LeaderOptions, ModelLeader } from './leader.ts';
+import { LeaseEvents, type LeaseSetup } from './lease-events.ts';
+import { findWrongHolder } from './lease-oracle.ts';
 import { type Put, readValue } from './node.ts';
 import { ModelPut } from './put.ts';
 import { ModelRead } from './read.ts';
@@ -24,7 +27,7 @@ import type { Rules } from './rules.ts';
 export interface Request extends KeyCommand {
   /** The index of the node that gets the command. */
   readonly node: number;
-  readonly path: 'put' | 'confirmed read' | 'quorum read' | 'leader';
+  readonly path: 'put' | 'foreign put' | 'confirmed read' | 'quorum read' | 'leader';
 }
 
 /** What happens to the wall clock of one node. */
@@ -35,7 +38,7 @@ export interface ClockFaults {
   readonly restarts: boolean;
 }
 
-export interface Setup {
+export interface Setup extends LeaderOptions {
   readonly rules: Rules;
   /** The wall clocks at first. Each node's cluster time begins there, so some nodes may lag. */
   readonly clocksMs: readonly number[];
@@ -43,12 +46,11 @@ export interface Setup {
   /** The indexes of the leader, and of the replica that may crash. */
   readonly leader: number;
   readonly victim: number;
-  /** Whether the leader sends the check of a write together with its entry. */
-  readonly offersEntries: boolean;
   /** Commands that reach all replicas before the others begin, and the time until then. */
   readonly prelude: readonly Request[];
   readonly pauseMs: number;
   readonly requests: readonly Request[];
+  readonly leases?: LeaseSetup;
 }
 
 /** The ticks add up to a request timeout, so that no batch outlives its expiry marks. */
@@ -59,16 +61,19 @@ export class Scenario {
   readonly cluster: Cluster;
   readonly puts = new Map<Request, ModelPut>();
   readsSentToLeader = 0;
-  openCount = 0;
+  readonly #foreignPuts = new Map<Request, Put>();
   readonly #operations = new Map<Request, ObservedOperation>();
   readonly #leader: ModelLeader;
   readonly #startClocksMs: readonly number[];
   #order = 0;
+  #wrongHolder: string | undefined;
 
   constructor({
     clockFaults,
     clocksMs,
+    holdsCommits,
     leader,
+    leases,
     offersEntries,
     pauseMs,
     prelude,
@@ -79,9 +84,13 @@ export class Scenario {
     const cluster = new Cluster(clocksMs, rules);
     this.cluster = cluster;
     this.#startClocksMs = clocksMs;
-    this.#leader = new ModelLeader(cluster, cluster.replicas[leader]!, offersEntries);
-    for (const request of prelude) this.#runAlone(request);
+    this.#leader = new ModelLeader(cluster, cluster.replicas[leader]!, {
+      holdsCommits,
+      offersEntries,
+    });
+    for (const request of prelude) this.#runAlone(this.#record(request));
     cluster.passTime(pauseMs);
+    if (leases !== undefined) this.#startLeases(leases);
     for (const [index, request] of requests.entries()) {
       cluster.run(this.#record(request), `${prelude.length + index} (${formatCommand(request)})`);
     }
@@ -90,11 +99,16 @@ export class Scenario {
     cluster.run(this.#crash(victim), 'fault');
   }
 
+  resume(waiting: WaitingTask): void {
+    this.cluster.resume(waiting);
+    this.#wrongHolder ??= findWrongHolder(this.cluster, this.#leader.committedEntries);
+  }
+
   observe(): Observations {
     const operations = [...this.#operations].map(([request, operation]) => {
       return { ...operation, hasMissedAcceptance: this.puts.get(request)?.hasMissedAcceptance };
     });
-    return { operations, finalReads: this.#readRepairedCopies() };
+    return { operations, finalReads: this.#readRepairedCopies(), wrongHolder: this.#wrongHolder };
   }
 
   /** Reads each replica as if all faults had ended, and it had all entries and all other copies. */
@@ -109,10 +123,19 @@ export class Scenario {
     });
   }
 
-  #runAlone(request: Request): void {
+  #startLeases(setup: LeaseSetup): void {
+    const { cluster } = this;
+    const events = new LeaseEvents(cluster, this.#leader, setup);
+    if (setup.holder !== undefined)
+      this.#runAlone(events.run({ kind: 'request', node: setup.holder }));
+    for (const [index, event] of setup.events.entries())
+      cluster.run(events.run(event), `lease event ${index}`);
+  }
+
+  #runAlone(task: Task): void {
     const { cluster } = this;
     const findNext = () => cluster.listReady().find(({ step }) => step.kind !== 'timeout');
-    cluster.run(this.#record(request));
+    cluster.run(task);
     for (let next = findNext(); next !== undefined; next = findNext()) cluster.resume(next);
   }
 
@@ -121,16 +144,16 @@ export class Scenario {
     yield { kind: 'command', text: `${node.name} begins it (${command.path})`, node };
     const sent = this.#now();
     this.#operations.set(command, { command, sent, replied: END_OF_TIME, reply: undefined });
-    this.openCount += 1;
+    this.cluster.openCount += 1;
     const reply = yield* this.#serve(command);
-    this.openCount -= 1;
+    this.cluster.openCount -= 1;
     if (reply === undefined) return;
     const abandonedPuts = this.#listOperationsOf(this.cluster.listTakenPuts());
     this.#operations.set(command, { command, sent, replied: this.#now(), reply, abandonedPuts });
   }
 
   #listOperationsOf(puts: readonly Put[]): KeyOperation[] {
-    return [...this.puts]
+    return [...this.puts, ...this.#foreignPuts]
       .filter(([, put]) => puts.includes(put))
       .map(([request]) => this.#operations.get(request)!);
   }
@@ -141,6 +164,11 @@ export class Scenario {
       const put = new ModelPut(this.cluster, node, request);
       this.puts.set(request, put);
       return yield* put.run();
+    }
+    if (request.path === 'foreign put') {
+      const put = new ForeignPut(this.cluster, node);
+      this.#foreignPuts.set(request, put);
+      return yield* put.run(request);
     }
     if (request.path !== 'leader') {
       const reply = yield* new ModelRead(this.cluster, node).run(request.path === 'confirmed read');

@@ -8,12 +8,14 @@ import { SimRandom } from '../../world/sim-random.ts';
 import { formatCounterexample, type Model, shrink } from '../model-search.ts';
 import type { Step, WaitingTask } from './cluster.ts';
 import { type Exception, findViolation } from './judgement.ts';
+import { withLeases } from './lease-setup.ts';
 import { PRODUCT_RULES, type Rules } from './rules.ts';
 import { type Request, Scenario, type Setup, TICK_MS } from './scenario.ts';
 
 export interface SearchOptions {
   /** Whether messages are lost, puts time out, and a replica crashes. */
   readonly hasFaults: boolean;
+  readonly hasLeases?: boolean;
   readonly exceptions: readonly Exception[];
   readonly rules?: Partial<Rules>;
 }
@@ -48,10 +50,11 @@ const EXPIRY_MIXES: readonly Mix[] = [
 /** If the run violates a guarantee, `explain` returns a short schedule with that violation. */
 export function searchRandomly(
   seed: number,
-  { exceptions, hasFaults, rules }: SearchOptions,
+  { exceptions, hasFaults, hasLeases, rules }: SearchOptions,
 ): { scenario: Scenario; violation?: string; explain?: () => string } {
   const random = new SimRandom(seed);
-  const setup = drawSetup(random, { ...PRODUCT_RULES, ...rules });
+  const plainSetup = drawSetup(random, { ...PRODUCT_RULES, ...rules });
+  const setup = hasLeases ? withLeases(plainSetup, random, hasFaults) : plainSetup;
   const scenario = new Scenario(setup);
   const schedule = runSchedule(scenario, drawDelays(random, hasFaults));
   const violation = findViolation(scenario.observe(), exceptions);
@@ -113,6 +116,7 @@ function drawDelays(random: SimRandom, hasFaults: boolean): (step: Step) => numb
   return ({ kind }) => {
     switch (kind) {
       case 'command':
+      case 'lease':
         return random.unit() * (random.chance(0.1) ? 3 : 1);
       case 'message':
       case 'write':
@@ -132,13 +136,13 @@ function drawDelays(random: SimRandom, hasFaults: boolean): (step: Step) => numb
   };
 }
 
-function runSchedule({ cluster }: Scenario, drawDelay: (step: Step) => number): WaitingTask[] {
+function runSchedule(scenario: Scenario, drawDelay: (step: Step) => number): WaitingTask[] {
   const schedule: WaitingTask[] = [];
   const dueTimes = new Map<WaitingTask, number>();
   for (let now = 0; ; ) {
     let next: WaitingTask | undefined;
     let earliest = NEVER;
-    for (const waiting of cluster.listReady()) {
+    for (const waiting of scenario.cluster.listReady()) {
       let due = dueTimes.get(waiting);
       if (due === undefined) {
         due = now + drawDelay(waiting.step);
@@ -151,7 +155,7 @@ function runSchedule({ cluster }: Scenario, drawDelay: (step: Step) => number): 
     if (next === undefined) return schedule;
     now = Math.max(now, earliest);
     schedule.push(next);
-    cluster.resume(next);
+    scenario.resume(next);
   }
 }
 
@@ -168,8 +172,7 @@ function modelOf(
     eventsIn: (scenario = new Scenario(setup)) => scenario.cluster.listReady().map(describe),
     next(before, event) {
       const scenario = before ?? new Scenario(setup);
-      const { cluster } = scenario;
-      cluster.resume(cluster.listReady().find((each) => describe(each) === event)!);
+      scenario.resume(scenario.cluster.listReady().find((each) => describe(each) === event)!);
       return scenario;
     },
     check(scenario) {
