@@ -15,6 +15,7 @@
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
 //   npm run sim -- --serial --spread    transactions across groups, on six nodes; also with --trees
+//   npm run sim -- --leases             most reads go to one node; with --moves and --spread too
 //   npm run sim -- --slow               computation takes time; with all of the above but --short
 //   npm run sim -- --routine            only routine events, which no client may notice
 //   npm run sim -- --routine --events join,pause
@@ -52,6 +53,7 @@ interface Options {
   readonly redis?: boolean;
   readonly serial?: boolean;
   readonly replicaReads?: boolean;
+  readonly leases?: boolean;
   readonly feed?: boolean;
   readonly backups?: boolean;
   readonly trees?: boolean;
@@ -90,6 +92,7 @@ const program = new Command('sim')
   .option('--backups', 'check that each backup is a state that the cluster has had')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--replica-reads', 'with --serial: check the reads of collections without the leader')
+  .option('--leases', 'most reads go to one node: check what it answers alone')
   .option('--spread', 'with --serial or --trees: six nodes, and transactions across their groups')
   .addOption(
     new Option('--slow', 'slow processors: time limits strike in the middle of work').conflicts([
@@ -129,7 +132,8 @@ const order: WorkerRequest = {
   scenario: options.nodes === undefined ? scenario : { ...scenario, nodes: Number(options.nodes) },
   isShort: options.short,
   isRedis: options.redis,
-  isSerial: options.serial,
+  isSerial: options.serial || options.leases,
+  hasLeases: options.leases,
   isFeed: options.feed,
   isBackups: options.backups,
   isTrees: options.trees,
@@ -205,6 +209,7 @@ function print(report: Report): void {
     trees && '--trees',
     options.spread && '--spread',
     options.replicaReads && '--replica-reads',
+    options.leases && '--leases',
     options.slow && '--slow',
     short && '--short',
     options.keyspaces && '--keyspaces',

@@ -12,6 +12,8 @@ const LINK_DELAYS_MS = [0.1, 0.1, 1, 4];
 interface TargetOptions {
   readonly database: number;
   readonly nodeOf: (connection: number) => string;
+  /** The period of `nodeOf`, if it is not the number of nodes. */
+  readonly nodeCount?: number;
 }
 
 /** Each target sets other delays between the nodes. */
@@ -32,7 +34,7 @@ export class SimulatedTarget implements RaceTarget {
   }
 
   get nodeCount(): number {
-    return this.#cluster.names.length;
+    return this.#options.nodeCount ?? this.#cluster.names.length;
   }
 
   async send(connection: number, commands: readonly Words[]): Promise<Reply[]> {

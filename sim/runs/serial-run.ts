@@ -15,8 +15,10 @@ import {
   generateFaultProfile,
 } from '../faults/fault-profile.ts';
 import { Faults } from '../faults/faults.ts';
+import { aimAtHolder } from '../faults/lease-faults.ts';
 import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { History } from '../oracles/history.ts';
+import { LeaseWorkload } from '../workloads/lease-workload.ts';
 import { LedgerWorkload } from '../workloads/ledger-workload.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { ReplicaReadWorkload } from '../workloads/replica-read-workload.ts';
@@ -24,6 +26,7 @@ import { SequenceWorkload } from '../workloads/sequence-workload.ts';
 import { SerialWorkload } from '../workloads/serial-workload.ts';
 import { sendDueRequests, type Workload, watchProgress } from '../workloads/workload.ts';
 import { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
 import { Coverage } from './coverage.ts';
 import { type RecoveredNodes, waitForRecovery } from './recovery.ts';
 import type { Report, ScenarioOptions } from './scenario.ts';
@@ -54,10 +57,15 @@ export interface SerialRunOptions extends Pick<ScenarioOptions, 'faultProfile' |
   readonly isSpread?: boolean | undefined;
   /** Whether replica-read-workload.ts runs instead. `reads` then counts the confirmed reads. */
   readonly isReadingReplicas?: boolean | undefined;
+  /**
+   * Whether that workload and lease-workload.ts run instead, in a keyspace with the defaults.
+   * `reads` then counts the local reads.
+   */
+  readonly hasLeases?: boolean | undefined;
 }
 
 export async function runSerial(seed: number, options: SerialRunOptions = {}): Promise<Report> {
-  const { isReadingReplicas = false, isSpread = false } = options;
+  const { hasLeases = false, isReadingReplicas = hasLeases, isSpread = false } = options;
   const coverage = new Coverage();
   let replicaReads = 0;
   let lossGuard: DiskLossGuard | undefined;
@@ -70,7 +78,8 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
   const random = world.random.fork('scenario');
   const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
   const conflictRule = random.pick(['latest', 'latest', 'siblings'] as const);
-  const keyspaces: Keyspace[] = [{ ...DEFAULT_KEYSPACE, conflictRule, isSloppy: false }, LINEAR];
+  const strict = { ...DEFAULT_KEYSPACE, conflictRule, isSloppy: false };
+  const keyspaces: Keyspace[] = [hasLeases ? DEFAULT_KEYSPACE : strict, LINEAR];
   const size = isSpread ? SPREAD_NODES : random.pick([3, 3, 3, 4, 5]);
   const cluster = await RedisCluster.started(world, options.nodes ?? size, {
     keyspaces: isSpread ? keyspaces.map(keepSpread) : keyspaces,
@@ -79,7 +88,8 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     balancesLeaders: true,
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
-      replicaReads += node.metrics().fastPath.replicaReads.confirmed;
+      const { fastPath } = node.metrics();
+      replicaReads += hasLeases ? fastPath.leases.localReads : fastPath.replicaReads.confirmed;
       if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);
     },
   });
@@ -100,31 +110,27 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     areDisksIntact,
     isSpread,
   });
+  const leases = hasLeases ? new LeaseWorkload(cluster) : undefined;
+  const findHolder = leases && (() => leases.favorite);
   const workloads: Workload[] = isReadingReplicas
-    ? [new ReplicaReadWorkload(cluster)]
+    ? [new ReplicaReadWorkload(cluster, findHolder), ...(leases ? [leases] : [])]
     : [...serial, sequence];
   if (isSpread && !isReadingReplicas)
     workloads.push(new LedgerWorkload(cluster, random.pick(keyspaces).number, isSpread));
   const findings: string[] = [];
   try {
     if (isSpread) await decideFirstTopology(cluster);
-    // On more than three nodes, an operator chooses most modes.
-    const modes = world.random.fork('modes');
-    for (const { name } of keyspaces) {
-      if (cluster.names.length === 3 || isSpread) continue;
-      const mode = random.chance(0.3) ? modes.pick(['slots', 'auto'] as const) : 'none';
-      if (mode === 'auto') continue;
-      await world.settle(Promise.resolve(cluster.running()[0]?.members.setPartition(name, mode)));
-    }
+    else if (cluster.names.length > 3) await chooseModes(cluster, keyspaces, random);
     // The ledger subscribes to messages. Unlike TCP, a lossy network would deliver some twice.
     if (isSpread && !profile.hasLossyNetwork)
       await world.settle(Promise.all(workloads.map((each) => each.prepare())));
     faults.start();
-    if (isSpread) aimAtCommits(world, faults);
+    if (isSpread && !hasLeases) aimAtCommits(world, faults);
     const endMs = world.nowMs + FAULTS_MS;
     const isFinished = () => world.nowMs >= endMs;
     const running = Promise.all([
       ...workloads.map((each) => each.run(isFinished)),
+      findHolder && aimAtHolder(cluster, faults, { findHolder, isFinished }),
       sampleDisks(cluster, serial, isFinished),
       world.sleep(FAULTS_MS).then(() => faults.stop()),
     ]);
@@ -161,6 +167,21 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     virtualMs: world.nowMs,
     tail: findings.length === 0 ? [] : world.traceLines(),
   };
+}
+
+/** On more than three nodes, an operator chooses most modes. */
+async function chooseModes(
+  cluster: RedisCluster,
+  keyspaces: readonly Keyspace[],
+  random: SimRandom,
+): Promise<void> {
+  const { world } = cluster;
+  const modes = world.random.fork('modes');
+  for (const { name } of keyspaces) {
+    const mode = random.chance(0.3) ? modes.pick(['slots', 'auto'] as const) : 'none';
+    if (mode === 'auto') continue;
+    await world.settle(Promise.resolve(cluster.running()[0]?.members.setPartition(name, mode)));
+  }
 }
 
 /** Makes one transaction in 32 so slow that it counts as large, in each of its runs. */

@@ -31,6 +31,7 @@ export interface WorkerRequest {
   /** See SerialRunOptions. */
   readonly isSpread?: boolean | undefined;
   readonly isReadingReplicas?: boolean | undefined;
+  readonly hasLeases?: boolean | undefined;
 }
 
 const workerRequest = JSON.parse(process.argv[2] as string) as WorkerRequest;
@@ -39,7 +40,7 @@ if (mutant !== undefined) loadWithMutant(mutant);
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findings'>>> {
-  const { faultsMs, isReadingReplicas, isSpread, routine } = workerRequest;
+  const { faultsMs, hasLeases, isReadingReplicas, isSpread, routine } = workerRequest;
   if (routine !== undefined) {
     const { runRoutine } = await import('../routine/routine-run.ts');
     return (seed) => runRoutine(seed, routine);
@@ -50,7 +51,8 @@ async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findin
   }
   if (workerRequest.isSerial) {
     const { runSerial } = await import('./serial-run.ts');
-    return (seed) => runSerial(seed, { ...workerRequest.scenario, isReadingReplicas, isSpread });
+    const options = { ...workerRequest.scenario, hasLeases, isReadingReplicas, isSpread };
+    return (seed) => runSerial(seed, options);
   }
   if (workerRequest.isFeed) {
     const { runFeed } = await import('./feed-run.ts');

@@ -30,6 +30,7 @@ const WRITERS = { count: 2, thinkMs: 200 };
 const READERS = { count: 3, thinkMs: 100 };
 /** A write is followed by reads of its fields within this time, in which it is still under way. */
 const RACE_MS_MAX = 10;
+const FAVORITE_SHARE = 0.7;
 const FINAL_ATTEMPTS = 100;
 
 export class ReplicaReadWorkload implements Workload {
@@ -37,9 +38,12 @@ export class ReplicaReadWorkload implements Workload {
   readonly history: Transaction[] = [];
   readonly #cluster: RedisCluster;
   readonly #random: SimRandom;
+  readonly #findFavorite: (() => string) | undefined;
   #nextId = 1;
 
-  constructor(cluster: RedisCluster) {
+  /** With `findFavorite`, most reads go to the node that it returns. */
+  constructor(cluster: RedisCluster, findFavorite?: () => string) {
+    this.#findFavorite = findFavorite;
     this.#cluster = cluster;
     this.#random = cluster.world.random.fork('replica reads');
   }
@@ -96,7 +100,7 @@ export class ReplicaReadWorkload implements Workload {
   }
 
   async #read(fields: readonly string[]): Promise<void> {
-    await this.#onAnyNode(async (client) => {
+    const read = async (client: RedisClient) => {
       const startMs = this.#cluster.world.nowMs;
       const replies = await client.sendTogether(fields.map((each) => ['HGET', ...each.split(' ')]));
       const ids = fields.map(() => this.#nextId++);
@@ -104,7 +108,10 @@ export class ReplicaReadWorkload implements Workload {
         const steps: Step[] = [{ kind: 'read', key }];
         this.#record({ id: ids[at]!, steps, startMs, follows: ids.slice(0, at) }, replies[at]!);
       }
-    });
+    };
+    const favorite = this.#findFavorite?.();
+    if (favorite === undefined || !this.#random.chance(FAVORITE_SHARE)) await this.#onAnyNode(read);
+    else await this.#useOnce(this.#cluster.connect(favorite), read);
   }
 
   #record(begun: Omit<Transaction, 'outcome' | 'endMs'>, reply: Value): void {
@@ -117,7 +124,10 @@ export class ReplicaReadWorkload implements Workload {
   }
 
   async #onAnyNode<Result>(work: (client: RedisClient) => Promise<Result>) {
-    const client = await connectToAny(this.#cluster, this.#random, 0);
+    return await this.#useOnce(await connectToAny(this.#cluster, this.#random, 0), work);
+  }
+
+  async #useOnce<Result>(client: RedisClient, work: (client: RedisClient) => Promise<Result>) {
     if (client.isClosed) return undefined;
     const result = await withinTimeout(this.#cluster.world, client, work(client));
     client.close();
