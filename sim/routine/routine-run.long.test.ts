@@ -19,5 +19,6 @@ for (let index = 0; index < (isThorough ? 2 * RUNS : RUNS); index++) {
     equal(report.findings.length, 0, formatReport(report));
     deepEqual(report.completedEvents, events);
     ok(report.streams > 100 * events.length, `only ${report.streams} streams were checked`);
+    ok(report.localReads > 50 * events.length, `only ${report.localReads} reads were local`);
   });
 }

@@ -10,6 +10,7 @@
 //   this file        after each event, TIME returns to the clocks
 
 import { OWN_RELEASE } from '../../src/base/release.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import type { CommandSet } from '../../src/server/resp/connection/pipeline.ts';
 import { DaemonCluster } from '../cluster/daemon-cluster.ts';
@@ -49,6 +50,8 @@ export interface RoutineReport {
   readonly completedEvents: readonly string[];
   readonly rounds: number;
   readonly streams: number;
+  /** The reads that the holder of a lease has answered alone. */
+  readonly localReads: number;
   readonly virtualMs: number;
   readonly findings: readonly string[];
 }
@@ -98,6 +101,7 @@ class RoutineRun {
   readonly #lifetimes: Lifetimes;
   readonly #operator: Operator;
   readonly #application: Application;
+  #localReadCount = 0;
 
   constructor(seed: number, choices: RoutineChoices, { commands, onOpen }: Defect) {
     const hear = choices.printsLog ? printLogLine : undefined;
@@ -119,6 +123,7 @@ class RoutineRun {
       ...(isSpread && { gatherBytesMax: 0 }),
       release: events.includes(UPGRADE) ? OWN_RELEASE - 1 : OWN_RELEASE,
       server: { notifyKeyspaceEvents: eventClasses, commands },
+      onEnd: (node) => this.#countLocalReads(node),
     });
     this.#cluster.onOpen = onOpen;
     const findings = new Findings(world);
@@ -149,6 +154,7 @@ class RoutineRun {
       else if (!(error instanceof UnknownOutcome)) throw error;
     }
     this.#subscribers.check();
+    for (const node of this.#cluster.running()) this.#countLocalReads(node);
     return {
       ...this.#plan,
       seed: world.seed,
@@ -156,9 +162,14 @@ class RoutineRun {
       completedEvents: this.#completedEvents,
       rounds: this.#application.completed.values().reduce((sum, count) => sum + count),
       streams: this.#subscribers.checkedCount,
+      localReads: this.#localReadCount,
       virtualMs: world.nowMs,
       findings: this.#findings.list(),
     };
+  }
+
+  #countLocalReads(node: Node): void {
+    this.#localReadCount += node.metrics().fastPath.leases.localReads;
   }
 
   async #playAll(): Promise<void> {
