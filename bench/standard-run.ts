@@ -15,6 +15,7 @@ import { jobs } from './parts/jobs.ts';
 import { largeData } from './parts/large-data.ts';
 import { latency } from './parts/latency.ts';
 import { linearizable } from './parts/linearizable.ts';
+import { localReads } from './parts/local-reads.ts';
 import { processes } from './parts/processes.ts';
 import { scaling } from './parts/scaling.ts';
 import { scan } from './parts/scan.ts';
@@ -31,6 +32,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [linearizable, 360],
   [scaling, 780],
   [hotKey, 180],
+  [localReads, 300],
   [acrossGroups, 420],
   [processes, 210],
   [latency, 210],
