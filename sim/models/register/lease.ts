@@ -106,8 +106,7 @@ export class ModelLeases {
     const what = request.isRenewal ? 'a renewal' : 'a lease';
     yield* send([this.#node, grantor], `a request for ${what}`);
     const isGranted = grantor.leases.#decide(request.lease, request.isRenewal);
-    if (isGranted && !request.isRenewal)
-      yield* waitForMarks(grantor);
+    if (isGranted && !request.isRenewal) yield* waitForMarks(grantor);
     yield* send([grantor, this.#node], `the ${isGranted ? 'grant' : 'refusal'} of ${what}`);
     replies.push(isGranted);
   }

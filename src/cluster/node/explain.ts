@@ -3,6 +3,7 @@
 // time is reported as silent.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { compareDots, type Dot } from '../../dynamo/causality/dot.ts';
 import { LOG } from '../../dynamo/causality/position.ts';
 import {
@@ -19,6 +20,7 @@ import type { KeyAt, MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../dynamo/protocol/cluster-view.ts';
 import type { ConflictRule, Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { IntentSummary } from '../../dynamo/protocol/messages/log-messages.ts';
+import type { GetOutcome } from '../../dynamo/protocol/request.ts';
 import type { LogContext } from '../../log/leader/log/log-context.ts';
 import { findIntentOfKey } from '../../log/leader/log/open-transactions.ts';
 import { isPagedString } from '../../parts/datatypes/envelope.ts';
@@ -49,16 +51,27 @@ export interface KeyExplanation {
   readonly envelope: Buffer | undefined;
   /** The open transaction across groups that has locked the key, according to any primary. */
   readonly intent: IntentSummary | undefined;
+  readonly lease: LeaseReport | undefined;
 }
 
+/** The read lease that this node holds or has granted. */
+export interface LeaseReport {
+  readonly holder: MemberIndex;
+  readonly isReadLocal: boolean;
+}
+
+/** Reads the key as a client does. */
+type ReadKey = () => MaybePromise<GetOutcome>;
+
 /**
- * Collects the state of a key from all its replicas. Never rejects, and takes at most two request
+ * Collects the state of a key from all its replicas. Never rejects, and takes at most three request
  * timeouts.
  */
 export async function explainKey(
   context: LogContext,
   keyspace: Keyspace,
   at: KeyAt,
+  read: ReadKey,
 ): Promise<KeyExplanation> {
   const { view } = context;
   const primaries = view.primaries(keyspace, at.slot);
@@ -89,7 +102,26 @@ export async function explainKey(
   });
   const holder = holders.find(({ member }) => member === view.self) ?? holders[0];
   const envelope = holder && (await fetchEnvelope(context, { keyspace, at }, holder.member));
-  return { reports, fallbacks, hinted, verdicts: fates, envelope, intent };
+  const lease = await reportLease(context, at, read);
+  return { reports, fallbacks, hinted, verdicts: fates, envelope, intent, lease };
+}
+
+/** A read may repair replicas, so it follows their reports, and only a holder tries it. */
+async function reportLease(
+  { replica, view }: LogContext,
+  at: KeyAt,
+  read: ReadKey,
+): Promise<LeaseReport | undefined> {
+  const { grant, held } = replica.leases.findActiveAt(at) ?? {};
+  if (!held?.isRunning) return grant && { holder: grant.holder, isReadLocal: false };
+  try {
+    const outcome = await read();
+    const isReadLocal = 'receipt' in outcome && outcome.receipt.nodes.length === 1;
+    return { holder: view.self, isReadLocal };
+  } catch (error) {
+    if (!(error instanceof KvorumError)) throw error;
+    return { holder: view.self, isReadLocal: false };
+  }
 }
 
 async function findIntent(

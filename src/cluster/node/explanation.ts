@@ -30,10 +30,18 @@ export interface Explanation {
   readonly writes: readonly ExplainedWrite[];
   /** Whether all replicas responded with the same version. */
   readonly isAgreed: boolean;
+  /** Set if the queried node holds or has granted the read lease of the key's replica group. */
+  readonly lease?: ExplainedLease;
   /** Set if reads return a collection. */
   readonly collection?: ExplainedCollection;
   /** Set if an open transaction across replica groups has locked the key. */
   readonly transaction?: ExplainedTransaction;
+}
+
+export interface ExplainedLease {
+  readonly holder: string;
+  /** Whether the queried node has just answered a read of the key alone. */
+  readonly isReadLocal: boolean;
 }
 
 export interface ExplainedTransaction {
@@ -90,7 +98,7 @@ export function explanationOf(
   });
   const { name, conflictRule } = keyspace;
   const hintsFor = explanation.hinted.map((member) => map.nameOf(member));
-  const { envelope, intent } = explanation;
+  const { envelope, intent, lease } = explanation;
   const about = { keyspace: name, conflictRule, slot };
   return {
     ...about,
@@ -99,6 +107,7 @@ export function explanationOf(
     hintsFor,
     writes,
     isAgreed: isAgreed(replicas),
+    ...(lease && { lease: { holder: map.nameOf(lease.holder), isReadLocal: lease.isReadLocal } }),
     ...(envelope && { collection: explainCollection(envelope) }),
     ...(intent && { transaction: explainTransaction(map, intent) }),
   };

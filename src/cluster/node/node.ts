@@ -20,6 +20,7 @@ import type {
   WriteRequest,
 } from '../../dynamo/protocol/request.ts';
 import { WAITING_CLIENT } from '../../dynamo/protocol/write-guard.ts';
+import { getBatched } from '../../dynamo/replication/fast-path/batched-requests.ts';
 import type { FastPath } from '../../dynamo/replication/fast-path/fast-path.ts';
 import type { Gate } from '../../dynamo/replication/load/admission.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
@@ -240,7 +241,7 @@ export class Node implements Store {
     const keyspace = this.#map.keyspace(number);
     const slot = slotOf(key);
     const at = { keyspace: number, slot, key };
-    const explained = await explainKey(this.#context, keyspace, at);
+    const explained = await explainKey(this.#context, keyspace, at, () => getBatched(this, at));
     return explanationOf(this.#map, keyspace, slot, explained);
   }
 

@@ -60,6 +60,12 @@ export const ExplanationResponse = Type.Object({
     }),
   ),
   isAgreed: boolean('Whether all replicas responded with the same state.'),
+  lease: optional(
+    Type.Object(
+      { holder: text(), isReadLocal: boolean('Whether the queried node reads the key alone.') },
+      { description: "Set if the queried node holds or has granted the key's read lease." },
+    ),
+  ),
   transaction: optional(
     Type.Object(
       { id: text(), openMs: integer(), decidedBy: Type.Array(text()) },

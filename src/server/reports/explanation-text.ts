@@ -46,9 +46,16 @@ export function formatExplanation(explanation: Explanation): string {
   const isMerged = conflictRule === 'merge' && writes.filter(isAnswered).length > 1;
   for (const write of writes) lines.push(formatWrite(write, isMerged));
   if (writes.length === 0) lines.push('no responding replica knows of any write');
-  const { isAgreed } = explanation;
+  const { isAgreed, lease } = explanation;
+  lines.push(formatLease(lease));
   lines.push(isAgreed ? 'all replicas agree' : 'the replicas differ: they are being repaired');
   return lines.join('\n');
+}
+
+function formatLease(lease: Explanation['lease']): string {
+  if (lease === undefined) return 'reads: by quorum; the queried node holds no lease';
+  const how = lease.isReadLocal ? 'local' : 'by quorum';
+  return `reads: ${how}; ${lease.holder} holds the lease`;
 }
 
 function formatState({ state, why, dots, context }: Explanation['replicas'][number]): string {

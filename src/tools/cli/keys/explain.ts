@@ -18,10 +18,12 @@ Examples:
   n3 (down): does not respond
   n1/28383045:4: returned by reads (written 2026-11-25T12:10:46.105Z; on n1, n2)
   hints: the queried node will deliver the key to n3 once reachable
+  reads: by quorum; the queried node holds no lease
   the replicas differ: they are being repaired
 
 A write is named by its node, that node's incarnation, and a counter.
 #log names a write of the replicated log, with its position.
+Reads are local if the queried node answers them without another replica.
 KVORUM_URL is the default for --url.`;
 
 interface ExplainFlags extends HttpFlags {
