@@ -1,5 +1,5 @@
 // The read lease in the model of the log (register/lease-rules.ts). It has no clocks: a grant ends
-// only after the lease, which ../register/ checks. Here the leaders change and skip entries instead.
+// only after the lease, which ../register/ checks. Here leaders change and skip entries instead.
 //
 //   both others grant ──► they apply what they had marked ──► the holder gets their objects
 
@@ -8,20 +8,22 @@ import { type Member, marksOf, type Stimulus } from './member.ts';
 export const LEASE_KINDS = ['grant', 'acquire', 'end-lease', 'end-grant'] as const;
 export type LeaseKind = (typeof LEASE_KINDS)[number];
 
+/** Any member can become the leader, so the same member may hold every lease. */
+const HOLDER = 2;
+
 /** Returns what can happen to the member next. */
 export function listLeaseStimuli(
   members: readonly Member[],
   kind: LeaseKind,
   member: Member,
 ): Stimulus[] {
-  const { grant, isHolding, written } = member;
+  const { grant, isHolding, raft, written } = member;
   const others = members.filter((other) => other !== member);
   switch (kind) {
     case 'grant':
-      if (grant !== undefined || isHolding) return [];
-      return others.map(({ raft }) => ({ kind, holder: raft.self }));
+      return grant === undefined && raft.self !== HOLDER ? [{ kind, holder: HOLDER }] : [];
     case 'acquire':
-      if (isHolding || grant !== undefined || written.isRebuilding) return [];
+      if (isHolding || written.isRebuilding) return [];
       if (!others.every((other) => hasGranted(other, member))) return [];
       return [{ kind, objects: others.flatMap((other) => other.written.objects) }];
     case 'end-lease':

@@ -30,7 +30,7 @@ test('random schedules keep the log safe and live', (t) => {
   ok(terms > 2 * seeds.length && losses > seeds.length / 2, 'the schedules reach too little');
 });
 
-test('random schedules with read leases leave no holder behind', (t) => {
+test('random schedules with read leases leave no holder behind', () => {
   const seeds = seedsFrom(1, 100);
   let holdingCount = 0;
   for (const seed of seeds) {
@@ -39,8 +39,7 @@ test('random schedules with read leases leave no holder behind', (t) => {
       fail(`seed ${seed}: ${formatCounterexample(shrink(counterexample))}`);
     if (end.members.some(({ isHolding }) => isHolding)) holdingCount += 1;
   }
-  t.diagnostic(`${holdingCount} of ${seeds.length} schedules end with a holder`);
-  ok(holdingCount > seeds.length / 5, 'the schedules reach too little');
+  ok(holdingCount > seeds.length / 5, `only ${holdingCount} schedules end with a holder`);
 });
 
 async function checkAllSchedules(t: TestContext, bounds: Bounds): Promise<void> {

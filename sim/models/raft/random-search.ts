@@ -69,10 +69,10 @@ const RATES: Rates<Exclude<Kind, LeaseKind>> = {
 };
 const RATES_WITH_LEASES: Rates<Kind> = {
   ...RATES,
-  grant: [10, 50],
+  grant: [50],
   acquire: [100],
-  'end-lease': [0, 2],
-  'end-grant': [5, 20],
+  'end-lease': [0, 0, 2],
+  'end-grant': [2, 20],
 };
 const DISK_KINDS: readonly Kind[] = ['sync', 'sync-one'];
 

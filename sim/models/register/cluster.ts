@@ -5,7 +5,6 @@
 import { isSameDot } from '../../../src/dynamo/causality/dot.ts';
 import { subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
-import { ModelLeases } from './lease.ts';
 import { ModelNode, merge, type Put } from './node.ts';
 import type { Rules } from './rules.ts';
 
@@ -55,7 +54,6 @@ export class Cluster {
     this.rules = rules;
     this.nodes = clocksMs.map((clockMs, at) => new ModelNode({ clockMs, number: at + 1 }, rules));
     this.replicas = this.nodes.slice(0, 3);
-    for (const node of this.nodes) node.leases = new ModelLeases(this, node);
   }
 
   peersOf(node: ModelNode): ModelNode[] {
@@ -109,7 +107,7 @@ export class Cluster {
   *takeCopy(node: ModelNode): Task<StoredObject> {
     const { lastPut, leases } = node;
     let { copy } = node;
-    if (leases.isWithholding) yield* leases.waitForGrantEnd();
+    if (leases.isWithholding) yield* waitForGrantEnd(node);
     if (lastPut?.state === 'tentative' && this.rules.awaitsTentativePuts) {
       yield* waitUntil(node, 'has the outcome of its put', () => lastPut.state !== 'tentative');
       copy = merge(copy, lastPut.object);
@@ -144,6 +142,10 @@ export function* send([from, to]: Link, what: string, kind: Step['kind'] = 'mess
 
 export function* waitUntil(node: ModelNode, what: string, isReady: () => boolean): Task {
   if (!isReady()) yield { kind: 'local', text: `${node.name} ${what}`, node, isReady };
+}
+
+export function waitForGrantEnd(node: ModelNode): Task {
+  return waitUntil(node, 'sees its grant end', node.leases.watchGrant());
 }
 
 /** Waits for the entries that mark the key at present, and for no later entries. */

@@ -5,7 +5,14 @@ import { EMPTY_OBJECT, latestOf } from '../../../src/dynamo/causality/siblings.t
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import { nextObject, replacement } from '../../../src/dynamo/replication/replica/next-object.ts';
 import type { KeyCommand } from '../../../test/support/key-races/key-history.ts';
-import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
+import {
+  type Cluster,
+  send,
+  type Task,
+  waitForGrantEnd,
+  waitForMarks,
+  waitUntil,
+} from './cluster.ts';
 import type { ModelNode, Put } from './node.ts';
 import { ModelRead } from './read.ts';
 
@@ -45,7 +52,7 @@ export class ForeignPut implements Put {
     yield* send([this.#node, replica], 'a foreign put', 'write');
     yield* waitForMarks(replica);
     replica.store(this.object, this.#node.index);
-    if (replica.leases.isWithholding) yield* replica.leases.waitForGrantEnd();
+    if (replica.leases.isWithholding) yield* waitForGrantEnd(replica);
     yield* send([replica, this.#node], 'an acknowledgement');
     this.#copyCount += 1;
   }

@@ -3,6 +3,7 @@
 
 import { type Cluster, send, type Task } from './cluster.ts';
 import type { ModelLeader } from './leader.ts';
+import { leasesOf } from './lease.ts';
 import type { ModelNode } from './node.ts';
 
 export type LeaseEventKind =
@@ -55,7 +56,7 @@ export class LeaseEvents {
     yield { kind: 'lease', text: `${kind} on ${node.name}`, node, isReady };
     switch (kind) {
       case 'request':
-        return yield* node.leases.request();
+        return yield* leasesOf(node).request();
       case 'release':
         return node.leases.release();
       case 'adopt':
@@ -90,7 +91,7 @@ export class LeaseEvents {
   /** The copy and the log survive. The restart of a leader is left to ../raft/. */
   *#restart(node: ModelNode): Task {
     if (node === this.#leader.node) return;
-    const { leases } = node;
+    const leases = leasesOf(node);
     this.#cluster.endTasksOn(node);
     leases.forget();
     const startMs = leases.clocks.monotonicMs + this.#cluster.rules.startDelayMs;
@@ -105,14 +106,14 @@ export class LeaseEvents {
 
   #findNextExpiryMs(): number {
     const leftMs = this.#cluster.replicas
-      .map(({ leases }, index) => leases.honoredMs / this.#clockRates[index]!)
+      .map((node, index) => leasesOf(node).honoredMs / this.#clockRates[index]!)
       .filter((ms) => ms > 0);
     return leftMs.length === 0 ? this.#cluster.rules.honoredMs : Math.min(...leftMs) + MOMENT_MS;
   }
 
   #passTime(ms: number, suspended?: ModelNode): void {
     for (const [index, node] of this.#cluster.replicas.entries()) {
-      const { clocks } = node.leases;
+      const { clocks } = leasesOf(node);
       clocks.wallMs += ms * this.#clockRates[index]!;
       if (node !== suspended) clocks.monotonicMs += ms * this.#clockRates[index]!;
     }

@@ -8,7 +8,7 @@
 import { subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { ChangeSource } from '../../../src/dynamo/replication/register/lease-rules.ts';
 import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
-import { expiryOf, type ModelNode } from './node.ts';
+import { expiryOf, type Leases, type ModelNode } from './node.ts';
 
 const MEMBERS = [0, 1, 2];
 const COMPARISONS_MAX = 3;
@@ -33,7 +33,7 @@ export interface LeaseClocks {
   wallMs: number;
 }
 
-export class ModelLeases {
+export class ModelLeases implements Leases {
   readonly clocks: LeaseClocks = { monotonicMs: 0, wallMs: 0 };
   localReadCount = 0;
   readonly #cluster: Cluster;
@@ -46,12 +46,10 @@ export class ModelLeases {
     this.#node = node;
   }
 
-  /** The node to which this node has a running grant. */
   get holder(): ModelNode | undefined {
     return this.#grant?.lease.holder;
   }
 
-  /** Whether this node shows no copy, because it has a write that the holder may lack. */
   get isWithholding(): boolean {
     return this.#grant?.isWithholding === true;
   }
@@ -105,7 +103,7 @@ export class ModelLeases {
   *#ask(grantor: ModelNode, request: { isRenewal: boolean; lease: Lease }, replies: boolean[]) {
     const what = request.isRenewal ? 'a renewal' : 'a lease';
     yield* send([this.#node, grantor], `a request for ${what}`);
-    const isGranted = grantor.leases.#decide(request.lease, request.isRenewal);
+    const isGranted = leasesOf(grantor).#decide(request.lease, request.isRenewal);
     if (isGranted && !request.isRenewal) yield* waitForMarks(grantor);
     yield* send([grantor, this.#node], `the ${isGranted ? 'grant' : 'refusal'} of ${what}`);
     replies.push(isGranted);
@@ -140,7 +138,6 @@ export class ModelLeases {
     lease.isComplete = unequal.length === 0;
   }
 
-  /** Ends the lease that this node holds, and tells the grantors. */
   release(): void {
     const lease = this.#lease;
     if (lease === undefined) return;
@@ -151,12 +148,11 @@ export class ModelLeases {
 
   *#endGrant([holder, grantor]: [ModelNode, ModelNode], lease: Lease, what: string): Task {
     yield* send([holder, grantor], what);
-    const grant = grantor.leases.#grant;
+    const grant = leasesOf(grantor).#grant;
     if (grant?.lease === lease || !this.#rules.endsOnlyNamedGrant)
-      grantor.leases.#lastGrant = undefined;
+      leasesOf(grantor).#lastGrant = undefined;
   }
 
-  /** Asks the holder to end its lease. The grant lasts until the holder has confirmed that. */
   revoke(): void {
     const grant = this.#grant;
     if (grant === undefined || grant.isRevoking) return;
@@ -171,7 +167,6 @@ export class ModelLeases {
     yield* this.#endGrant([lease.holder, this.#node], lease, 'the confirmation of a revocation');
   }
 
-  /** Must be called in the step that changes the copy. */
   noteChange(source: ChangeSource): void {
     if (this.#rules.keepsLease(source, MEMBERS)) return;
     if (this.#rules.releasesAfterChange) this.release();
@@ -179,14 +174,9 @@ export class ModelLeases {
     this.revoke();
   }
 
-  /** Returns a function that says whether no grant that is running now is still running. */
   watchGrant(): () => boolean {
     const grant = this.#grant;
     return () => grant === undefined || this.#grant !== grant;
-  }
-
-  waitForGrantEnd(): Task {
-    return waitUntil(this.#node, 'sees its grant end', this.watchGrant());
   }
 
   /** Forgets the lease and the grant, as a new process does. */
@@ -194,4 +184,8 @@ export class ModelLeases {
     this.#lease = undefined;
     this.#lastGrant = undefined;
   }
+}
+
+export function leasesOf(node: ModelNode): ModelLeases {
+  return node.leases as ModelLeases;
 }

@@ -12,7 +12,6 @@ import {
 } from '../../../src/dynamo/replication/register/expiry-rules.ts';
 import type { ChangeSource } from '../../../src/dynamo/replication/register/lease-rules.ts';
 import { mayVouch } from '../../../src/dynamo/replication/register/read-rules.ts';
-import type { ModelLeases } from './lease.ts';
 import type { Rules } from './rules.ts';
 
 const NAMES = ['n1', 'n2', 'n3', 'n4'];
@@ -23,11 +22,29 @@ export interface Put {
   state: 'tentative' | 'settled' | 'abandoned';
 }
 
+/** What the paths of reads and writes need to know of leases (lease.ts). */
+export interface Leases {
+  /** The node to which this node has a running grant. */
+  readonly holder: ModelNode | undefined;
+  /** Whether this node shows no copy, because it has a write that the holder may lack. */
+  readonly isWithholding: boolean;
+  localReadCount: number;
+  mayAnswerAlone(): boolean;
+  /** Must be called in the step that changes the copy. */
+  noteChange(source: ChangeSource): void;
+  /** Ends the lease that this node holds, and tells the grantors. */
+  release(): void;
+  /** Asks the holder to end its lease. The grant lasts until the holder has confirmed that. */
+  revoke(): void;
+  /** Returns a function that says whether the present grant, if there is any, has ended. */
+  watchGrant(): () => boolean;
+}
+
 export class ModelNode {
   readonly name: string;
   readonly index: number;
-  /** Set by the cluster. */
-  leases!: ModelLeases;
+  /** Set when the cluster has all its nodes. */
+  leases!: Leases;
   copy = EMPTY_OBJECT;
   isUp = true;
   /** The wall clock, which may step, and the monotonic clock. */

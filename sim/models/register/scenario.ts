@@ -17,6 +17,7 @@ import { Cluster, type Task, type WaitingTask } from './cluster.ts';
 import { ForeignPut } from './foreign-put.ts';
 import type { Observations, ObservedOperation } from './judgement.ts';
 import { type LeaderOptions, ModelLeader } from './leader.ts';
+import { ModelLeases } from './lease.ts';
 import { LeaseEvents, type LeaseSetup } from './lease-events.ts';
 import { findWrongHolder } from './lease-oracle.ts';
 import { type Put, readValue } from './node.ts';
@@ -82,6 +83,7 @@ export class Scenario {
     victim,
   }: Setup) {
     const cluster = new Cluster(clocksMs, rules);
+    for (const node of cluster.nodes) node.leases = new ModelLeases(cluster, node);
     this.cluster = cluster;
     this.#startClocksMs = clocksMs;
     this.#leader = new ModelLeader(cluster, cluster.replicas[leader]!, {

@@ -14,7 +14,7 @@ import { LeaseScenario } from '../../../../scenarios/test-lease-scenario.ts';
 const RUNS: Readonly<Record<string, SerialRunOptions>> = {
   'short faults of the holder': { nodes: 3, faultProfile: onlyFaults() },
   'crashes and restarts': { nodes: 3, faultProfile: onlyFaults('hasCrashes', 'hasCleanRestarts') },
-  migrations: { nodes: 4, faultProfile: onlyFaults('hasMoves', 'hasLeaderTransfers') },
+  migrations: { nodes: 3, faultProfile: onlyFaults('hasMoves', 'hasLeaderTransfers') },
 };
 const JITTERY_LINK = { delayMsMean: 0.3, tailChance: 0.05, tailMs: 6 };
 /** Each client of a race draws one of these nodes. */
