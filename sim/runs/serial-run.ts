@@ -122,7 +122,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     if (isSpread) await decideFirstTopology(cluster);
     else if (cluster.names.length > 3) await chooseModes(cluster, keyspaces, random);
     // The ledger subscribes to messages. Unlike TCP, a lossy network would deliver some twice.
-    if (isSpread && !profile.hasLossyNetwork)
+    if (hasLeases || (isSpread && !profile.hasLossyNetwork))
       await world.settle(Promise.all(workloads.map((each) => each.prepare())));
     faults.start();
     if (isSpread && !hasLeases) aimAtCommits(world, faults);

@@ -19,7 +19,9 @@ import { outcomeOf, type Workload, withinTimeout } from './workload.ts';
 
 const WRITERS = { count: 2, thinkMs: 40, writesPerKey: 12 };
 const READERS = { count: 2, thinkMs: 10, chaseChance: 0.1 };
-const FAVORITE_MS = 3_000;
+/** The favorite changes about every three seconds, and soon after its crash. */
+const MOVES = { thinkMs: 100, chance: 1 / 30 };
+const PREPARE_MS = 1_000;
 /** Readers stop waiting for a tentative put after a third of the request timeout. */
 const SLOW_WRITE_MS = REQUEST_MS / 4;
 
@@ -56,7 +58,12 @@ export class LeaseWorkload implements Workload {
     };
   }
 
-  async prepare(): Promise<void> {}
+  /** Lets the favorite acquire its leases, so that the first faults meet them. */
+  async prepare(): Promise<void> {
+    const { world } = this.#cluster;
+    const endMs = world.nowMs + PREPARE_MS;
+    await this.run(() => world.nowMs >= endMs);
+  }
 
   async check(): Promise<void> {}
 
@@ -70,7 +77,7 @@ export class LeaseWorkload implements Workload {
     };
     const moveClients = () => {
       const isDown = this.#cluster.server(this.favorite) === undefined;
-      if (isDown || random.chance(100 / FAVORITE_MS)) this.favorite = this.#pickNode();
+      if (isDown || random.chance(MOVES.chance)) this.favorite = this.#pickNode();
     };
     const readFavorite = async () => {
       const key = random.pick(this.#keys);
@@ -78,7 +85,7 @@ export class LeaseWorkload implements Workload {
       if (random.chance(READERS.chaseChance)) void this.#read(key, this.#pickNode());
     };
     await Promise.all([
-      repeat(100, moveClients),
+      repeat(MOVES.thinkMs, moveClients),
       ...this.#keys.map((_, writer) => repeat(WRITERS.thinkMs, () => this.#write(writer))),
       ...Array.from({ length: READERS.count }, () => repeat(READERS.thinkMs, readFavorite)),
     ]);
