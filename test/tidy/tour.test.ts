@@ -5,6 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
 import { test } from 'node:test';
+import type { RedisClient } from '../../sim/cluster/redis-client.ts';
 import { SETTLE_MS, SplitScenario } from '../../sim/scenarios/test-split-scenario.ts';
 import { ByteReader } from '../../src/base/bytes.ts';
 import { readHeader, readMessage } from '../../src/dynamo/protocol/wire/wire.ts';
@@ -21,6 +22,10 @@ interface Reading {
 const SECTIONS = readFileSync(`${ROOT}/ARCHITECTURE.md`, 'utf8').split(/^## /m);
 const SECTION = SECTIONS.find((section) => section.startsWith('A tour')) ?? '';
 const TOUR = readTour();
+/** The lines of each trace, without their comments. */
+const TRACES = [...SECTION.matchAll(/```\n(.*?)\n```/gs)].map(([, text = '']) => {
+  return text.split('\n').map((line) => line.replace(/ *#.*/, ''));
+});
 
 test('the tour takes about an hour', (t) => {
   const lines = [...TOUR.values()].flat().reduce((sum, reading) => sum + countLines(reading), 0);
@@ -37,21 +42,24 @@ test('the tour begins with the messages of a SET and a GET', async () => {
   await world.runFor(50);
   // The slower link decides which reply comes last.
   world.network.setLink(coordinator, primaries[2], { delayMsMin: 5 });
-  const lines: string[] = [];
-  const print = (from: string, to: string, text: string) => {
-    lines.push(`${from.padEnd(6)} ──► ${to.padEnd(6)}  ${text}`);
-  };
-  world.network.onFrame = (from, to, frame) => {
-    for (const kind of listMessageKinds(frame)) print(from, to, kind);
-  };
-  for (const command of ['SET {a}k v', 'GET {a}k']) {
-    print('client', coordinator, command);
-    print(coordinator, 'client', String(await scenario.send(client, ...command.split(' '))));
-    await world.runFor(20);
-  }
-  const printed = /```\n(.*?)\n```/s.exec(SECTION)?.[1] ?? '';
-  const withoutComments = printed.split('\n').map((line) => line.replace(/ *#.*/, ''));
-  deepEqual(withoutComments, lines);
+  const lines = await recordTrace(scenario, [
+    [client, 'SET {a}k v'],
+    [client, 'GET {a}k'],
+  ]);
+  deepEqual(TRACES[0], lines);
+});
+
+test('the tour ends with the messages of a local read', async () => {
+  const scenario = await SplitScenario.start();
+  const { cluster, primaries } = scenario;
+  const reader = cluster.connect(primaries[0]);
+  await scenario.send(reader, 'SET', '{a}k', 'v');
+  await readUntilLeased(scenario, primaries[0]);
+  const lines = await recordTrace(scenario, [
+    [reader, 'GET {a}k'],
+    [cluster.connect(primaries[1]), 'SET {a}k w'],
+  ]);
+  deepEqual(TRACES[1], lines);
 });
 
 test('the functions of the tour run where it says', async (t) => {
@@ -105,8 +113,37 @@ test('the functions of the tour run where it says', async (t) => {
   equal(await scenario.run(first, 'GET {a}k'), 'new');
   await checkStops(7, 9);
 
+  await readUntilLeased(scenario, first);
+  await checkStops(10);
+
   deepEqual(new Set(checked), new Set(TOUR.keys()));
 });
+
+async function readUntilLeased(scenario: SplitScenario, name: string): Promise<void> {
+  const isLeased = () => scenario.cluster.node(name)?.metrics().fastPath.leases.localReads !== 0;
+  for (let count = 0; count < 1_000 && !isLeased(); count++) await scenario.run(name, 'GET {a}k');
+  ok(isLeased(), `${name} has not answered alone`);
+}
+
+async function recordTrace(
+  scenario: SplitScenario,
+  commands: readonly (readonly [RedisClient, string])[],
+): Promise<string[]> {
+  const { world } = scenario;
+  const lines: string[] = [];
+  const print = (from: string, to: string, text: string) => {
+    lines.push(`${from.padEnd(6)} ──► ${to.padEnd(6)}  ${text}`);
+  };
+  world.network.onFrame = (from, to, frame) => {
+    for (const kind of listMessageKinds(frame)) print(from, to, kind);
+  };
+  for (const [client, command] of commands) {
+    print('client', client.node, command);
+    print(client.node, 'client', String(await scenario.send(client, ...command.split(' '))));
+    await world.runFor(20);
+  }
+  return lines;
+}
 
 /** Leaves out gossip, which goes on regardless of commands. */
 function listMessageKinds(frame: Buffer): string[] {
