@@ -30,6 +30,8 @@ export interface Mutant {
   readonly isSerial?: boolean;
   /** With `isSerial`: whether the clients are those of workloads/replica-read-workload.ts. */
   readonly isReadingReplicas?: boolean;
+  /** With `isSerial`: whether most reads go to one node (workloads/lease-workload.ts). */
+  readonly hasLeases?: boolean;
   /** Whether the mutant is tested with runs/tree-run.ts, which ignores `load`. */
   readonly isTrees?: boolean;
   /**

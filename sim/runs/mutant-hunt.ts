@@ -80,5 +80,6 @@ export function workerRequestFor(mutant: Mutant): WorkerRequest {
     mutant;
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
   const faultsMs = mutant.oracle === undefined ? undefined : CANARY_FAULTS_MS;
-  return { scenario, faultsMs, isShort, isRedis, isSerial, isTrees, isReadingReplicas };
+  const { hasLeases } = mutant;
+  return { scenario, faultsMs, hasLeases, isShort, isRedis, isSerial, isTrees, isReadingReplicas };
 }
