@@ -26,6 +26,7 @@ import { FEED_MUTANTS } from './store/feed-mutants.ts';
 import { FORWARD_MUTANTS } from './store/forward-mutants.ts';
 import { HOT_KEY_MUTANTS } from './store/hot-key-mutants.ts';
 import { KEYSPACE_MUTANTS } from './store/keyspace-mutants.ts';
+import { LEASE_MUTANTS } from './store/lease-mutants.ts';
 import { LOAD_MUTANTS } from './store/load-mutants.ts';
 import { MACHINE_MUTANTS } from './store/machine-mutants.ts';
 import { MOVE_MUTANTS } from './store/move-mutants.ts';
@@ -55,6 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICA_READ_MUTANTS,
   ...KEYSPACE_MUTANTS,
   ...LOAD_MUTANTS,
+  ...LEASE_MUTANTS,
   ...LOCK_MUTANTS,
   ...LOG_MUTANTS,
   ...MACHINE_MUTANTS,

@@ -53,9 +53,9 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a write that is not tentative keeps the lease',
+    name: 'a put of a node outside the group keeps the lease',
     file: RULES,
-    text: "source !== 'other'",
+    text: 'members.includes(source)',
     becomes: 'true',
   },
   {
