@@ -7,6 +7,7 @@
 // layer because the client and the console use them too.
 
 import { KvorumError } from './errors.ts';
+import { JSON_RELEASE } from './release.ts';
 
 interface Traits {
   /** What distinguishes the elements. Only elements with a position may occur several times. */
@@ -59,7 +60,7 @@ export const SINGLE_VALUE_TRAITS = {
   json: {
     moduleName: 'ReJSON-RL',
     moduleVersion: 3,
-    release: 6,
+    release: JSON_RELEASE,
     readCommand: 'JSON.GET',
     writeCommand: ['JSON.SET', '$'],
   },

@@ -37,6 +37,9 @@ export const MISSING_REPLICAS_RELEASE = 6;
 /** The first release whose topology has search indexes (topology/index-records.ts). */
 export const SEARCH_RELEASE = 6;
 
+/** The first release that stores JSON documents (base/data-types.ts). */
+export const JSON_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

@@ -106,6 +106,14 @@ test('JSON documents enter and leave a cluster unchanged', { timeout: 600_000 },
     equal(await check('{"b":1,"a":{"y":1,"x":2}}'), 6);
   });
 
+  await t.test('from a server before Redis 8, an emptied document stays', async () => {
+    const commands = encodeCommands('JSON.DEL old $.a', 'JSON.SET old $.b 2');
+    const snapshot = encodeRdb('7.4.2', { old: '{"a":1}' });
+    await writeFile(pathOf('old.aof'), Buffer.concat([snapshot, commands]));
+    await kvorum('import', pathOf('old.aof'));
+    equal(await read('old'), '{"b":2}');
+  });
+
   await t.test('an invalid document is reported, and not stored', async () => {
     await writeFile(pathOf('bad.rdb'), encodeRdb('8.0.0', { bad: '['.repeat(200) }));
     const { code, stderr } = await runKvorum(['import', pathOf('bad.rdb'), '--url', node.url]);

@@ -131,7 +131,10 @@ function* assignAll(
   return document;
 }
 
-/** As in Redis 8, a key goes with the last child of its root. */
+/**
+ * As in Redis 8, a key goes with the last child of its root. An import from an earlier server
+ * prevents that with KEEPEMPTY, which Redis ignores.
+ */
 export function* deleteValues({ args }: Call, documents: DocumentKeys): Steps<Reply> {
   const key = args[1] as Buffer;
   const path = pathTextOf(args[2]);
@@ -146,7 +149,8 @@ export function* deleteValues({ args }: Call, documents: DocumentKeys): Steps<Re
   // Only a filter on a scalar root can select that root.
   const { root } = document;
   const count = isContainer(root) ? yield* document.remove(matches) : 1;
-  if (isContainer(root) && sizeOf(root) > 0) yield* documents.save(key, document, 'json.del');
+  const isKept = isContainer(root) && (sizeOf(root) > 0 || optionOf(args[3]) === 'keepempty');
+  if (isKept) yield* documents.save(key, document, 'json.del');
   else documents.delete(key, 'json.del');
   return count;
 }

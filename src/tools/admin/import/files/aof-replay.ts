@@ -10,6 +10,7 @@ import { KEY_COMMANDS } from './aof-key-commands.ts';
 import { type Handler, LoggedCommand } from './logged-command.ts';
 import { ReplayedKeys } from './replayed-keys.ts';
 import { changesOnlyIndex, INDEXES_NOTE } from './source-indexes.ts';
+import { adaptToVersion } from './source-version.ts';
 
 const HANDLERS: ReadonlyMap<string, Handler> = new Map(Object.entries(KEY_COMMANDS));
 export const WITHOUT_EFFECT = new Set(['ping', 'publish', 'spublish', 'script', 'replconf']);
@@ -28,6 +29,8 @@ interface Transaction {
 }
 
 export class AofReplay {
+  /** The version of the server, as the snapshot before the commands names it. */
+  redisVersion: string | undefined;
   readonly #content: SourceContent;
   readonly #keys: ReplayedKeys;
   #transaction: Transaction | undefined;
@@ -46,7 +49,7 @@ export class AofReplay {
    * unknown command.
    */
   push(words: readonly Buffer[]): void {
-    const command = new LoggedCommand(words);
+    const command = adaptToVersion(new LoggedCommand(words), this.redisVersion);
     const transaction = this.#transaction;
     if (command.name === 'multi') {
       this.#transaction ??= { queued: [], bytes: 0 };

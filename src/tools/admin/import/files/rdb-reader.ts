@@ -63,6 +63,7 @@ const OPCODE = {
 export interface RdbInfo {
   /** Whether the file is marked as the base of an append-only directory. */
   readonly isAofBase: boolean;
+  readonly redisVersion: string | undefined;
 }
 
 /** Reads up to the last byte of the checksum. Throws BAD_BYTES or NEWER_FORMAT. */
@@ -86,6 +87,7 @@ class RdbReader {
   readonly #templates = new Map<number, readonly Buffer[]>();
   #keyspace = '0';
   #isAofBase = false;
+  #redisVersion: string | undefined;
   /** The expiry and metadata flag for the next key. */
   #expiresAt = 0;
   #hasMetadata = false;
@@ -104,7 +106,7 @@ class RdbReader {
       yield* type >= OPCODE.hashTemplate ? this.#readOpcode(type) : this.#readKey(type);
     }
     if (this.#version >= CHECKSUM_SINCE) yield* verifyChecksum(this.#input);
-    return { isAofBase: this.#isAofBase };
+    return { isAofBase: this.#isAofBase, redisVersion: this.#redisVersion };
   }
 
   *#readKey(type: number): Reading<void> {
@@ -187,6 +189,7 @@ class RdbReader {
   *#readAuxField(): Reading<void> {
     const name = String(yield* readString(this.#input, AUX_NAME_BYTES_MAX));
     const value = String(yield* readString(this.#input, AUX_NAME_BYTES_MAX));
+    if (name === 'redis-ver') this.#redisVersion = value;
     if (name === 'aof-base') this.#isAofBase = value === '1';
     if (name === 'slot-info') this.#noteClusterNode();
   }

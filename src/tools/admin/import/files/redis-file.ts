@@ -81,7 +81,9 @@ export class RedisFileReader {
     const input = this.#input;
     if (/[RV]/.test(yield* peek(input))) {
       this.#isInRdb = true;
-      this.#isAofBase = (yield* readRdb(input, this.#content)).isAofBase;
+      const { isAofBase, redisVersion } = yield* readRdb(input, this.#content);
+      this.#isAofBase = isAofBase;
+      this.#replay.redisVersion = redisVersion;
       this.#isInRdb = false;
       this.#appliedTo = input.position;
       if (/[\da-f]/.test(yield* peek(input))) return yield* this.#readEndMark();

@@ -21,6 +21,7 @@ export interface Primary {
   readonly slots: readonly SlotRange[];
   readonly replicationId: string | undefined;
   readonly offset: number;
+  readonly redisVersion: string | undefined;
 }
 
 export const ALL_SLOTS: readonly SlotRange[] = [[0, SLOT_COUNT - 1]];
@@ -113,7 +114,13 @@ async function describePrimary(
   const info = await readInfo(servers, address);
   if (infoField(info, 'role') !== 'master') throw unreachable(address, 'it is not a primary');
   const offset = Number(infoField(info, 'master_repl_offset'));
-  return { address, slots, replicationId: infoField(info, 'master_replid'), offset };
+  return {
+    address,
+    slots,
+    replicationId: infoField(info, 'master_replid'),
+    offset,
+    redisVersion: infoField(info, 'redis_version'),
+  };
 }
 
 async function readInfo(servers: SourceServers, address: Address): Promise<string> {

@@ -8,6 +8,7 @@ import { hasCode } from '../../../../base/errors.ts';
 import { changeLibraries } from '../files/aof-replay.ts';
 import type { LoggedCommand } from '../files/logged-command.ts';
 import { changesOnlyIndex, INDEXES_NOTE } from '../files/source-indexes.ts';
+import { adaptToVersion } from '../files/source-version.ts';
 import type { SlotRange } from '../live/source-cluster.ts';
 import { SPLIT_NOTE } from './batch-writer.ts';
 import { CommandStream, type SourceCommand, type SourceTransaction } from './command-stream.ts';
@@ -25,6 +26,7 @@ const TURN_BYTES = 512 * 1024;
 export interface Shard {
   readonly link: ReplicaLink;
   readonly slots: readonly SlotRange[];
+  readonly redisVersion: string | undefined;
 }
 
 export class StreamApplier {
@@ -109,7 +111,8 @@ export class StreamApplier {
       if (!target.has(keyspace)) await this.#claim(keyspace);
       const translated = this.#translated.get(keyspace) ?? [];
       this.#translated.set(keyspace, translated);
-      for (const words of translateCommand(command, { keyspace, schedule })) translated.push(words);
+      const adapted = adaptToVersion(command, this.shard.redisVersion);
+      for (const words of translateCommand(adapted, { keyspace, schedule })) translated.push(words);
       this.#count({ isExpiry: this.#unscheduleDeleted(keyspace, command) });
     }
     this.#queueTranslated();

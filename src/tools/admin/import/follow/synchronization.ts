@@ -121,10 +121,10 @@ export class Synchronization {
       signal.throwIfAborted();
       primaries = await this.#findPrimaries();
     }
-    this.#appliers = primaries.map(({ address, slots }) => {
+    this.#appliers = primaries.map(({ address, slots, redisVersion }) => {
       const link = new ReplicaLink(address, { ...source, signal, onNote });
       link.run().catch((error: unknown) => this.#ending.abort(error));
-      return new StreamApplier({ link, slots }, this.#copy, onNote);
+      return new StreamApplier({ link, slots, redisVersion }, this.#copy, onNote);
     });
     void this.#repeat(FAILOVER_POLL_MS, () => this.#findPrimaries());
     this.#report('receiving');
