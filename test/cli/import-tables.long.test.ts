@@ -1,4 +1,4 @@
-// An import into an empty keyspace loads tables, with the same result as through commands.
+// Imports and restores load an empty keyspace as tables, with the same result as through commands.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -46,6 +46,7 @@ const NAMES = Object.keys(KEYSPACES);
 /** A keyspace with this key is not empty, so an import uses commands. */
 const OCCUPANT = 'occupant';
 const PARTIAL = 6;
+const LONG_COMMAND = { timeoutMs: 300_000 };
 
 let cluster: RunningCluster;
 let first: RunningNode;
@@ -68,8 +69,18 @@ after(async () => {
 
 const path = (name: string) => join(cluster.directory, name);
 
+/** The log omits repeated lines, so a command whose loads are counted needs a user of its own. */
+async function createUser(name: string, rules = '~* +@all') {
+  equal(await redis.send('ACL', 'SETUSER', name, 'on', '>x', ...rules.split(' ')), 'OK');
+  const isLoad = (line: string) => line.includes(`"user":"${name}"`) && line.includes('/loads"');
+  return {
+    url: first.url.replace('//', `//${name}:x@`),
+    countLoads: () => first.log.split('\n').filter(isLoad).length,
+  };
+}
+
 async function kvorum(...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await runKvorum([...args, '--url', first.url]);
+  const { code, stdout, stderr } = await runKvorum([...args, '--url', first.url], LONG_COMMAND);
   equal(code, 0, stderr);
   return stdout;
 }
@@ -78,7 +89,7 @@ async function kvorum(...args: string[]): Promise<string> {
 async function runImport(file: string, url = first.url) {
   const writesBefore = await countKeyWrites(connections);
   const args = ['import', file, '--json', '--report', path('report'), '--url', url];
-  const { code, stdout, stderr } = await runKvorum(args, { timeoutMs: 300_000 });
+  const { code, stdout, stderr } = await runKvorum(args, LONG_COMMAND);
   ok(code === 0 || code === PARTIAL, stderr);
   const { seconds, ...counts } = JSON.parse(stdout);
   const report = (await readFile(path('report'), 'utf8')).split('\n').sort();
@@ -161,34 +172,45 @@ for (const seed of seedsFrom(1, 1)) {
     deepEqual(sizes, await sendToAllKeyspaces('DBSIZE'));
 
     await redis.send('FLUSHALL');
-    await kvorum('restore', path(`backup-${seed}`), '--keys-only');
+    const { url, countLoads } = await createUser(`restorer-${seed}`);
+    const restore = ['restore', path(`backup-${seed}`), '--keys-only', '--url', url];
+    const { code, stderr } = await runKvorum(restore, LONG_COMMAND);
+    deepEqual([code, countLoads()], [0, NAMES.length], stderr);
+    await assertEqualReplicas();
     assertSameKeys(await exportKeys(), loaded);
   });
 }
 
-test('clients keep what they write and delete during an import', async () => {
-  const args = [PROGRAM, 'import', '--overwrite', '--json', '--url', first.url];
-  const countLoads = () => first.log.split('POST /v1/keyspaces/0/loads').length;
-  const loadsBefore = countLoads();
+/** Runs an import, and lets a client write after its load has begun and before it has its keys. */
+async function importBesideClient(flags: readonly string[]) {
+  const { url, countLoads } = await createUser(`importer${flags.join('')}`);
+  const args = [PROGRAM, 'import', ...flags, '--json', '--url', url];
   const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'ignore'] });
-  await until('the load has begun', () => countLoads() > loadsBefore);
-  // The node logs the request when it arrives, and a later load has a later time.
-  const later = await fetch(`${first.httpUrl}/v1/keyspaces/default/loads`, { method: 'POST' });
-  await later.text();
-  await redis.send('SET', 'written', 'by a client');
+  await until('the load has begun', () => countLoads() > 0);
+  // The node logs a request when it arrives, and answers a later request later.
+  await (await fetch(`${first.httpUrl}/v1/keyspaces/default/loads`, { method: 'POST' })).text();
+  await redis.send('MSET', 'written', 'own', 'deleted', 'own', 'new', 'own', 'same', 'imported');
   await redis.send('HSET', 'hash', 'own', 'field');
-  await redis.send('SET', 'deleted', 'by a client');
   await redis.send('DEL', 'deleted');
-  await redis.send('SET', 'new', 'by a client');
-  const strings = ['written', 'deleted', 'other'].map((key) => ({ key, value: 'imported' }));
+  const strings = ['written', 'deleted', 'same', 'other'].map((key) => ({
+    key,
+    value: 'imported',
+  }));
   const items = Array.from({ length: 6_000 }, (_, index) => [`field${index}`, 'imported']);
-  const entries = [...strings, { keyspace: 0, key: 'hash', type: 'hash', items }];
-  child.stdin.end(entries.map((entry) => JSON.stringify(entry)).join('\n'));
+  const entries = [...strings, { key: 'hash', type: 'hash', items }];
+  child.stdin.end(JSON.stringify(entries.map((entry) => ({ keyspace: 'default', ...entry }))));
   const [output, [code]] = await Promise.all([text(child.stdout), once(child, 'close')]);
-  deepEqual([code, JSON.parse(output).written, JSON.parse(output).remaining], [0, 4, 0]);
   const values = (await redis.send('MGET', 'written', 'deleted', 'other', 'new')) as unknown[];
-  deepEqual(values.map(String), ['by a client', 'null', 'imported', 'by a client']);
+  deepEqual(values.map(String), ['own', 'null', 'imported', 'own']);
   equal(await redis.send('HLEN', 'hash'), 1);
+  const { written, same, kept } = JSON.parse(output);
+  return { code, written, same, kept };
+}
+
+test('clients keep what they write and delete during an import', async () => {
+  deepEqual(await importBesideClient([]), { code: PARTIAL, written: 1, same: 1, kept: 3 });
+  await redis.send('FLUSHALL');
+  deepEqual(await importBesideClient(['--overwrite']), { code: 0, written: 5, same: 0, kept: 0 });
 });
 
 test('a user needs no further rights, and loads only what it may write', async () => {
@@ -200,15 +222,14 @@ test('a user needs no further rights, and loads only what it may write', async (
   await writeFile(path('app.jsonl'), JSON.stringify(entries));
   const importAs = async (name: string, rules: string) => {
     await redis.send('FLUSHALL');
-    equal(await redis.send('ACL', 'SETUSER', name, 'on', '>x', ...rules.split(' ')), 'OK');
-    const result = await runImport(path('app.jsonl'), first.url.replace('//', `//${name}:x@`));
+    const result = await runImport(path('app.jsonl'), (await createUser(name, rules)).url);
     deepEqual([result.told.counts.written, await redis.send('LLEN', 'app:list')], [2, list.length]);
     return result;
   };
   const writer = await importAs('writer', '~* +@all -@admin');
   const tenant = await importAs('tenant', '~app:* ~kvorum-import:* +@all -@admin');
   equal(writer.stderr, '');
-  match(tenant.stderr, /^Writing with commands.*: the user may not RESTORE all keys/);
+  match(tenant.stderr, /^Writing key by key.*: the user may not RESTORE all keys/);
   equal(tenant.commands, writer.commands + 1, 'the writer loads the string, but not the pages');
 
   const post = (user: string, path: string, body?: Buffer) => {
@@ -282,21 +303,37 @@ test(
   },
 );
 
-test('a killed import is finished by the same command, with a node down', async () => {
-  const keys = new BulkKeys({ count: 2_000, valueBytes: 50_000, seed: 1 });
-  await writeExport(path('large.jsonl'), keys);
-  await mkdir(path('temporary'));
-  await connections.pop()?.close();
-  await cluster.kill(2);
-  await first.sees(2);
+/** Kills a command as soon as its first batch is stored. */
+async function interrupt(...words: string[]): Promise<void> {
+  await mkdir(path('temporary'), { recursive: true });
   const env = { ...process.env, TMPDIR: path('temporary') };
-  const args = [PROGRAM, 'import', path('large.jsonl'), '--url', first.url];
-  const child = spawn(process.execPath, args, { env, stdio: 'inherit' });
+  const args = [PROGRAM, ...words, '--url', first.url];
+  const child = spawn(process.execPath, args, { env, stdio: 'ignore' });
   await until('a batch is stored', async () => Number(await redis.send('DBSIZE')) > 0);
   child.kill('SIGKILL');
   await once(child, 'close');
   deepEqual(await readdir(path('temporary')), []);
+}
 
+test('the same command finishes a killed restore, and an import with a node down', async () => {
+  const keys = new BulkKeys({ count: 2_000, valueBytes: 50_000, seed: 1 });
+  await writeExport(path('large.jsonl'), keys);
+  await kvorum('import', path('large.jsonl'));
+  await kvorum('backup', path('large'));
+  await redis.send('FLUSHALL');
+  await interrupt('restore', path('large'), '--keys-only');
+  const restored = await kvorum('restore', path('large'), '--keys-only', '--json');
+  const [{ left, written: added }] = JSON.parse(restored).keyspaces;
+  ok(left > 0 && left + added === keys.count, restored);
+  await assertHasKeys(redis, keys);
+  const again = await runKvorum(['restore', path('large'), '--keys-only', '--url', first.url]);
+  match(again.stderr, /the keyspace "default" has keys/);
+
+  await redis.send('FLUSHALL');
+  await connections.pop()?.close();
+  await cluster.kill(2);
+  await first.sees(2);
+  await interrupt('import', path('large.jsonl'));
   const { told, commands } = await runImport(path('large.jsonl'));
   const { same, written } = told.counts;
   deepEqual([told.code, same + written], [0, keys.count]);

@@ -77,7 +77,7 @@ test('beside a member of the previous release, an import uses commands, and says
   const redis = await cluster.connect(0);
   t.after(() => redis.close());
   for (const { url } of [upgraded, earlier]) {
-    match(await runImport(cluster.directory, '--url', url), /^Writing with commands.*release/);
+    match(await runImport(cluster.directory, '--url', url), /^Writing key by key.*release/);
     await assertHasKeys(redis, KEYS);
     equal(await redis.send('FLUSHALL'), 'OK');
   }

@@ -2,10 +2,11 @@
 
 export { readChunk } from '../../dynamo/protocol/messages/collection-chunks.ts';
 export { isPage } from '../../dynamo/protocol/page-keys.ts';
-export { addCounts, countSavedKeys } from '../keyspace/restore/restore-counts.ts';
+export { addCounts, countOutcome, countSavedKeys } from '../keyspace/restore/restore-counts.ts';
 export { hasPages, prepareForRestore } from '../keyspace/restore/saved-collections.ts';
 export {
   decodeItems,
+  encodeItems,
   filterItems,
   type ItemStream,
   mergeItems,

@@ -10,7 +10,6 @@ import {
   fieldPart,
 } from '../../../src/parts/datatypes/collection-part.ts';
 import { formatEntryLine } from '../../../src/server/export-format/entry-lines.ts';
-import { SAMPLE_PARTS } from './test-sample-parts.ts';
 
 /** All expiries that have not passed are at least this late. */
 export const FAR_EXPIRY_MS = 4e12;
@@ -42,6 +41,8 @@ const STRINGS = fc.oneof(
 /** The lengths lie on both sides of compact encodings, of one page, and of one RESTORE. */
 const LENGTHS = [1, 1, 2, 3, 5, 20, 20, 130, 600];
 const LARGE_LENGTH = 5_200;
+/** It makes a large JSON document longer than 1 MiB. */
+const JSON_ITEM_LENGTH = 210;
 
 interface Element {
   readonly name: Buffer;
@@ -61,7 +62,7 @@ const ELEMENTS = fc.array(
 );
 
 const PART_MAKERS: Readonly<
-  Partial<Record<CollectionType, (element: Element, index: number) => CollectionPart>>
+  Record<Exclude<CollectionType, 'json'>, (element: Element, index: number) => CollectionPart>
 > = {
   hash: ({ name, value, expiresAt }) => fieldPart(name, value, expiresAt || undefined),
   set: ({ name }) => elementPart(name),
@@ -74,8 +75,12 @@ const PART_MAKERS: Readonly<
 
 /** Repeats a few random elements under different names. */
 function createParts(type: CollectionType, elements: readonly Element[], length: number) {
+  if (type === 'json') {
+    const texts = elements.map(({ value }) => value.toString('hex').padEnd(JSON_ITEM_LENGTH));
+    const items = Array.from({ length }, (_, index) => [index, texts[index % texts.length]]);
+    return [elementPart(Buffer.from(JSON.stringify({ items })))];
+  }
   const makePart = PART_MAKERS[type];
-  if (makePart === undefined) return SAMPLE_PARTS[type];
   const parts = Array.from({ length }, (_, index) => {
     const element = elements[index % elements.length] as Element;
     const name = Buffer.concat([element.name, Buffer.from(String(index))]);

@@ -13,6 +13,7 @@ import {
   type LoadedPayload,
   type LoadedString,
 } from '../../../cluster/keyspace/load/load-batch.ts';
+import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
 import type { Chunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 
@@ -20,6 +21,8 @@ import { slotOf } from '../../../dynamo/ring/slot.ts';
 const IN_FLIGHT_MAX = 2;
 /** The sockets and timers get a turn whenever a batch has grown by this much. */
 const TURN_BYTES = 256 * 1024;
+/** A node holds a built batch in memory, so its collections may grow only by this factor. */
+const BUILT_FACTOR_MAX = 2;
 
 export interface SenderOptions {
   /** Resolves when the batch is durable. */
@@ -41,7 +44,10 @@ export class BatchSender {
   readonly #writer = new BatchWriter();
   readonly #unsent: Batch[] = [];
   readonly #inFlight: { readonly batch: Buffer; readonly result: Promise<BatchResult> }[] = [];
+  /** The tokens of the collections that have begun in the current batch. */
+  readonly #tokens = new Set<number>();
   #keys = 0;
+  #builtBytes = 0;
   #lastSlot = 0;
   #isContinuation = false;
   #turnAtBytes = TURN_BYTES;
@@ -61,20 +67,26 @@ export class BatchSender {
     this.#writer.addStrings(key, strings, slot);
   }
 
-  addPayload(key: Buffer, collection: LoadedPayload, slot = slotOf(key)): void {
+  /** `builtBytes` is the size of the collection as trees, which may be many times its payload. */
+  addPayload(key: Buffer, collection: LoadedPayload, builtBytes: number): void {
+    const slot = slotOf(key);
     this.#prepareFor(slot);
+    this.#builtBytes += builtBytes;
     this.#writer.addPayload(key, collection, slot);
   }
 
-  addSavedItems(slot: Slot, items: Buffer): void {
-    this.#prepareFor(slot);
+  addSavedItems({ slot, items, keys }: Pick<SlotPart, 'slot' | 'items' | 'keys'>): void {
+    this.#prepareFor(slot, keys);
     this.#writer.addSavedItems(slot, items);
   }
 
-  /** The chunks of a collection must follow each other. */
   addChunk(chunk: Chunk): void {
+    // A backup without a snapshot may have had to begin a collection again.
+    const isRestart = chunk.isFirst && this.#tokens.has(chunk.token);
+    if (isRestart) this.#endBatch();
     this.#prepareFor(slotOf(chunk.key));
-    if (this.#writer.length === 0) this.#isContinuation = !chunk.isFirst;
+    if (chunk.isFirst) this.#tokens.add(chunk.token);
+    this.#isContinuation ||= isRestart || !this.#tokens.has(chunk.token);
     this.#writer.addChunk(chunk);
   }
 
@@ -105,19 +117,23 @@ export class BatchSender {
     await Promise.allSettled(this.#inFlight.map(({ result }) => result));
   }
 
-  #prepareFor(slot: Slot): void {
-    const { bytes, keys } = this.#options.target ?? BATCH_TARGET;
-    if (slot < this.#lastSlot || this.#writer.length >= bytes || this.#keys >= keys) {
-      this.#endBatch();
-    }
+  #prepareFor(slot: Slot, keys = 1): void {
+    const target = this.#options.target ?? BATCH_TARGET;
+    const isComplete =
+      this.#keys >= target.keys ||
+      this.#writer.length >= target.bytes ||
+      this.#builtBytes >= BUILT_FACTOR_MAX * target.bytes;
+    if (isComplete || slot < this.#lastSlot) this.#endBatch();
     this.#lastSlot = slot;
-    this.#keys += 1;
+    this.#keys += keys;
   }
 
   #endBatch(): void {
     if (this.#writer.length === 0) return;
     this.#unsent.push({ bytes: this.#writer.take(), isContinuation: this.#isContinuation });
+    this.#tokens.clear();
     this.#keys = 0;
+    this.#builtBytes = 0;
     this.#isContinuation = false;
   }
 

@@ -122,6 +122,10 @@ export class TableLoad {
   }
 }
 
+export function describeRefusal(reason: string): string {
+  return `Writing key by key, which is slower than loading tables: ${reason}.`;
+}
+
 function pathOfLoad(keyspace: string, time: number): string {
   return `${keyspacePath(keyspace)}/loads/${time}`;
 }

@@ -12,6 +12,7 @@ import type { BackupStore } from '../backup/backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';
 import { LayerReader, sortSlots } from '../backup/layer-reader.ts';
 import { SavedSlots } from '../backup/saved-slots.ts';
+import { isInterruptedRestore } from './interrupted-restore.ts';
 import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
 
@@ -56,6 +57,8 @@ export interface RestorePlan extends Selection {
   readonly keyspaces: readonly PlannedKeyspace[];
   /** The keyspaces that a restore of everything cannot reset, because the backup lacks them. */
   readonly untouched: readonly string[];
+  /** Whether existing keys are accepted because they come from an interrupted restore. */
+  readonly isContinuation: boolean;
 }
 
 export interface PlannedKeyspace {
@@ -115,14 +118,14 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
     const dropped = isNarrower ? await countSiblings(selection, saved) : undefined;
     if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
     const isNew = planned.includes(target);
-    if (extent === undefined && !isNew) await refuseKeys(selection, saved);
     keyspaces.push({ saved, dropped, isNew });
   }
+  const isContinuation = extent === undefined && (await refuseKeys(selection, keyspaces));
   const untouched: string[] = [];
   for (const { name } of isReplacingAll(request) ? current : []) {
     if (!includesName(chosen, name) && (await hasObjects(cluster, name))) untouched.push(name);
   }
-  return { ...selection, steps, keyspaces, untouched };
+  return { ...selection, steps, keyspaces, untouched, isContinuation };
 }
 
 /** Returns the keyspaces to restore under their names in the cluster, and what to define first. */
@@ -177,12 +180,23 @@ async function refuseMissing(selection: Selection, missing: readonly SavedKeyspa
   throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
 }
 
-/** Rejects with BAD_OPTION if the restore would mix saved keys with existing selected keys. */
-async function refuseKeys(selection: Selection, saved: SavedKeyspace) {
-  const { cluster, match } = selection.request;
-  const { name } = saved;
-  if (!(await hasObjects(cluster, name)) || (await cluster.isEmpty(name, match))) return;
-  if (match !== undefined && !(await hasSelectedKey(selection, saved))) return;
+/**
+ * Rejects with BAD_OPTION if the restore would mix saved keys with existing selected keys. Resolves
+ * with whether there are keys that an interrupted restore has written.
+ */
+async function refuseKeys(selection: Selection, keyspaces: readonly PlannedKeyspace[]) {
+  const { request, slots } = selection;
+  const { cluster, match } = request;
+  let name: string | undefined;
+  for (const { saved } of keyspaces.filter(({ isNew }) => !isNew)) {
+    if (!(await hasObjects(cluster, saved.name))) continue;
+    if (await cluster.isEmpty(saved.name, match)) continue;
+    if (match !== undefined && !(await hasSelectedKey(selection, saved))) continue;
+    if (match === undefined && (await isInterruptedRestore({ ...request, slots }, saved)))
+      return true;
+    name ??= saved.name;
+  }
+  if (name === undefined) return false;
   const keys = match === undefined ? 'keys' : 'matching keys';
   const fix =
     'Nothing was changed. Add --missing to write only absent keys or to continue an ' +

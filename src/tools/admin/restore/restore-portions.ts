@@ -73,7 +73,8 @@ export async function* readRestorePortions(
   if (w.length > 0) yield { parts: w.view(), isContinuation, slotCount, hasPagedString };
 }
 
-async function* readSlot(
+/** Yields the parts of a slot as a node restores them, with the pages of collections in chunks. */
+export async function* readSlot(
   contents: SavedContents,
   reader: LayerReader,
   slot: Slot,

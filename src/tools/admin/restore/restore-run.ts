@@ -3,7 +3,7 @@
 // Slot digests identify identical slots, which are the majority when restoring into the original
 // cluster. The other slots are sent in portions (restore-portions.ts), several portions
 // concurrently. A dry run sends the same slots, and the node counts their keys instead of writing
-// them.
+// them. The slots of an empty keyspace are loaded as tables instead (restore-tables.ts).
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
@@ -13,6 +13,7 @@ import { manifestName, type SavedKeyspace, timeOf } from '../backup/backup-direc
 import { hasSameUuid } from '../backup/backup-origin.ts';
 import { corruptionError } from '../backup/backup-store.ts';
 import { totalsOf } from '../backup/saved-slots.ts';
+import { describeRefusal, TableLoad } from '../load/table-load.ts';
 import { Progress } from '../progress.ts';
 import {
   type DroppedSiblings,
@@ -26,6 +27,7 @@ import {
   readRestorePortions,
   type SavedContents,
 } from './restore-portions.ts';
+import { loadSlots } from './restore-tables.ts';
 
 export interface RestoredKeyspace extends RestoreCounts {
   readonly name: string;
@@ -38,6 +40,7 @@ interface ComparedKeyspace extends PlannedKeyspace {
   readonly differing: readonly Slot[];
   /** The saved slots that the cluster has unchanged. */
   readonly unchanged: readonly Slot[];
+  readonly load?: TableLoad | undefined;
   restorePortion(portion: RestorePortion): Promise<RestoreCounts>;
 }
 
@@ -47,9 +50,52 @@ const DIGEST_BYTES = 8;
 /**
  * Restores the keys. Rejects with CORRUPTION, after all other keys, if a collection lacks pages.
  */
-export async function restoreKeys(plan: RestorePlan): Promise<RestoredKeyspace[]> {
-  const keyspaces: ComparedKeyspace[] = [];
-  for (const keyspace of plan.keyspaces) keyspaces.push(await compareSlots(plan, keyspace));
+export async function restoreKeys(
+  plan: RestorePlan,
+  onNote: (text: string) => void = () => undefined,
+): Promise<RestoredKeyspace[]> {
+  const loads = new Map<PlannedKeyspace, TableLoad>();
+  try {
+    await beginLoads(plan, loads, onNote);
+    const keyspaces: ComparedKeyspace[] = [];
+    for (const keyspace of plan.keyspaces) {
+      keyspaces.push({ ...(await compareSlots(plan, keyspace)), load: loads.get(keyspace) });
+    }
+    return await sendKeyspaces(plan, keyspaces);
+  } finally {
+    await Promise.all([...loads.values()].map((load) => load.end()));
+  }
+}
+
+/** Adds a load for each keyspace that is empty. Rejects with DISK_FULL. */
+async function beginLoads(
+  plan: RestorePlan,
+  loads: Map<PlannedKeyspace, TableLoad>,
+  onNote: (text: string) => void,
+): Promise<void> {
+  const refusals = new Set<string>();
+  let bytes = 0;
+  for (const keyspace of plan.request.isDryRun ? [] : plan.keyspaces) {
+    const { name, number } = keyspace.saved;
+    if (plan.slots.of(number).size === 0) continue;
+    const load = await TableLoad.begin(plan.request.cluster, name);
+    if (!(load instanceof TableLoad)) refusals.add(load.refusal);
+    else if (load.fromSlot === SLOT_COUNT) await load.end();
+    else {
+      loads.set(keyspace, load);
+      const parts = plan.slots.partsOf([{ number }]).filter(({ slot }) => slot >= load.fromSlot);
+      bytes += parts.reduce((sum, { length }) => sum + length, 0);
+    }
+  }
+  for (const refusal of refusals) onNote(describeRefusal(refusal));
+  // The keyspaces share the disks. The size of the keys that match a pattern is unknown.
+  if (plan.glob === undefined) for (const load of loads.values()) await load.checkRoom(bytes);
+}
+
+async function sendKeyspaces(
+  plan: RestorePlan,
+  keyspaces: readonly ComparedKeyspace[],
+): Promise<RestoredKeyspace[]> {
   const total = keyspaces.reduce((sum, { differing }) => sum + differing.length, 0);
   const done = { slots: 0, keys: 0, bytes: 0 };
   const damaged: string[] = [];
@@ -59,17 +105,28 @@ export async function restoreKeys(plan: RestorePlan): Promise<RestoredKeyspace[]
   const progress = new Progress(isDryRun ? 'dry run' : 'restore');
   try {
     for (const keyspace of keyspaces) {
-      const { differing, dropped, saved } = keyspace;
+      const { differing, dropped, load, saved } = keyspace;
       const sum = await countUnchangedKeys(plan, keyspace);
-      const portions = readRestorePortions(selectContents(plan, saved, onDamaged), differing);
-      await sendPortions(portions, async (portion) => {
-        const counts = await keyspace.restorePortion(portion);
+      const onCounts = (counts: RestoreCounts) => {
         addCounts(sum, counts);
-        done.slots += portion.slotCount;
-        done.bytes += portion.parts.length;
         done.keys += sumCounts(counts);
+      };
+      const onSent = ({ bytes, slotCount }: { bytes: number; slotCount: number }) => {
+        done.slots += slotCount;
+        done.bytes += bytes;
         progress.show({ share: done.slots / total, keys: done.keys, bytes: done.bytes });
+      };
+      const contents = selectContents(plan, saved, onDamaged);
+      const fromSlot = load?.fromSlot ?? SLOT_COUNT;
+      const isLoaded = (slot: Slot) => slot >= fromSlot && contents.layers.has(slot);
+      const otherSlots = differing.filter((slot) => !isLoaded(slot));
+      await sendPortions(readRestorePortions(contents, otherSlots), async (portion) => {
+        onCounts(await keyspace.restorePortion(portion));
+        onSent({ bytes: portion.parts.length, slotCount: portion.slotCount });
       });
+      if (load !== undefined) {
+        await loadSlots(contents, { load, slots: differing.filter(isLoaded), onSent, onCounts });
+      }
       // Most clusters have a dozen databases that nobody uses.
       const isUnused = plan.slots.of(saved.number).size === 0 && sumCounts(sum) === 0;
       if (isUnused && keyspaces.length > 1) continue;

@@ -183,6 +183,7 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
     mayDropSiblings: flags.dropSiblings,
     isDryRun: flags.dryRun,
   });
+  if (plan.isContinuation) printNote('Continuing an interrupted restore of this backup.');
   const results = await runPlan(plan, flags);
   const { number: backup, snapshotAt } = manifest;
   const { untouched } = plan;
@@ -208,7 +209,7 @@ async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
   };
   const created = await (isDryRun ? previewKeyspaces : recreateKeyspaces)(cluster, plan.steps);
   print(created.map(describeRecreated));
-  const keyspaces = await restoreKeys(plan);
+  const keyspaces = await restoreKeys(plan, printNote);
   print(keyspaces.map((each) => formatRestored(each, flags)));
   const wantsDefinitions = !isKeysOnly && into === undefined && match === undefined;
   const saved = wantsDefinitions ? manifest.definitions : undefined;

@@ -150,7 +150,7 @@ function temporaryKeyFor(key: Buffer): string {
   return `kvorum-import:{${tag}}:${randomBytes(8).toString('hex')}`;
 }
 
-async function hasSameContent(send: Send, collection: ReadyCollection): Promise<boolean> {
+export async function hasSameContent(send: Send, collection: ReadyCollection): Promise<boolean> {
   const { key, type } = collection;
   if ((await send('TYPE', key)) !== redisNameOf(type)) return false;
   const existing = new ContentDigest(type);

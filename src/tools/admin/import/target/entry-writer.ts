@@ -10,10 +10,11 @@ import type { Word } from '../../../client/executor.ts';
 import { isWrongType } from '../../../client/failure.ts';
 import { parseRead, parseWritten, type Read } from '../../../client/kv-reply.ts';
 import type { RespValue } from '../../../client/reply-parser.ts';
+import type { Send } from '../../entries/collection-reader.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from '../../entries/entry.ts';
 import { excerpt } from '../../entries/omissions.ts';
 import { retryIfIndeterminate } from '../../retry.ts';
-import { type ReadyCollection, writeCollection } from './collection-writer.ts';
+import { hasSameContent, type ReadyCollection, writeCollection } from './collection-writer.ts';
 import { type ImportTarget, isUnknownCommand } from './import-target.ts';
 import { TargetFeatures } from './target-features.ts';
 
@@ -84,7 +85,22 @@ export class EntryWriter {
    * Starts writing an entry as soon as the in-flight limits allow it. `onDone` is called once the
    * write is acknowledged. Rejects if this or an earlier write has failed.
    */
-  async write(entry: Entry | ReadyCollection, onDone: (outcome: Outcome) => void): Promise<void> {
+  write(entry: Entry | ReadyCollection, onDone: (outcome: Outcome) => void): Promise<void> {
+    return this.#start(entry, () => this.#store(entry).then(onDone));
+  }
+
+  /** Like write() for a key that exists or that a client has deleted, which stays as it is. */
+  compare(entry: Entry | ReadyCollection, onDone: (outcome: Outcome) => void): Promise<void> {
+    return this.#start(entry, async () => onDone((await this.#isSame(entry)) ? 'same' : 'kept'));
+  }
+
+  /** Resolves when no write is in flight. Rejects if a write has failed. */
+  async settled(): Promise<void> {
+    while (this.#inFlight > 0) await this.#waitForCapacity();
+    this.#throwFailure();
+  }
+
+  async #start(entry: Entry | ReadyCollection, run: () => Promise<void>): Promise<void> {
     while (this.#inFlight >= IN_FLIGHT_MAX || this.#bytes >= IN_FLIGHT_BYTES_MAX) {
       await this.#waitForCapacity();
     }
@@ -95,8 +111,7 @@ export class EntryWriter {
         : entry.bytes;
     this.#inFlight += 1;
     this.#bytes += bytes;
-    this.#store(entry)
-      .then(onDone)
+    run()
       .catch((error: unknown) => {
         this.#failure ??= { error };
       })
@@ -105,12 +120,6 @@ export class EntryWriter {
         this.#bytes -= bytes;
         this.#onCapacity();
       });
-  }
-
-  /** Resolves when no write is in flight. Rejects if a write has failed. */
-  async settled(): Promise<void> {
-    while (this.#inFlight > 0) await this.#waitForCapacity();
-    this.#throwFailure();
   }
 
   #throwFailure(): void {
@@ -160,6 +169,25 @@ export class EntryWriter {
     if (loss !== undefined && outcome !== 'kept') return { leftOut: loss };
     if (outcome !== 'same') return outcome;
     return (await this.#hasExpiry(collection, collection.expiresAt)) ? 'same' : 'kept';
+  }
+
+  async #isSame(entry: Entry | ReadyCollection): Promise<boolean> {
+    try {
+      if (!('values' in entry)) {
+        const read: Send = (...words) => this.#send(entry, words, { isRead: true });
+        return (
+          (await hasSameContent(read, entry)) && (await this.#hasExpiry(entry, entry.expiresAt))
+        );
+      }
+      const live = entry.values.filter((value) => !hasExpired(value.expiresAt, Date.now()));
+      const wanted = live.map(({ value }) => value);
+      const { values } = (await this.#readSiblings(entry)) as Read;
+      if (!includesAll(wanted, values) || !includesAll(values, wanted)) return false;
+      return live.length !== 1 || (await this.#hasExpiry(entry, (live[0] as MovedValue).expiresAt));
+    } catch (error) {
+      if (isWrongType(error)) return false;
+      throw withKeyName(error, entry.key);
+    }
   }
 
   async #hasExpiry(entry: KeyName, wanted: number): Promise<boolean> {

@@ -19,7 +19,7 @@ import type { ImportTarget } from './import-target.ts';
 import { TargetFeatures } from './target-features.ts';
 
 /** Sockets and timers get a turn after this many keys. */
-const KEYS_PER_TICK = 50_000;
+export const KEYS_PER_TICK = 50_000;
 
 export interface PlanOptions {
   /** The target keyspace for all keys; undefined if each key goes to the keyspace that it names. */

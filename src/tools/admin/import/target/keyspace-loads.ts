@@ -2,8 +2,9 @@
 // failure, because the import can write with commands, which need fewer rights and routes.
 
 import { KvorumError } from '../../../../base/errors.ts';
+import { SLOT_COUNT } from '../../../../base/ids.ts';
 import type { ClusterCopies } from '../../backup/cluster-copies.ts';
-import { type LoadRefusal, TableLoad } from '../../load/table-load.ts';
+import { describeRefusal, type LoadRefusal, TableLoad } from '../../load/table-load.ts';
 import type { ImportTarget } from './import-target.ts';
 
 export interface LoadOptions {
@@ -42,8 +43,12 @@ export class KeyspaceLoads {
    * force the import to use commands.
    */
   beginEarly(keyspace: string): void {
+    const endIfUseless = async (attempt: Attempt) => {
+      // A running load suspends the purges and the anti-entropy of its keyspace.
+      if (attempt instanceof TableLoad && attempt.fromSlot === SLOT_COUNT) await attempt.end();
+    };
     // A failure is reported when the load is awaited.
-    this.#attempt(keyspace).catch(() => undefined);
+    this.#attempt(keyspace).then(endIfUseless, () => undefined);
   }
 
   /**
@@ -80,7 +85,7 @@ export class KeyspaceLoads {
   #explain(reason: string): void {
     if (this.#explained.has(reason)) return;
     this.#explained.add(reason);
-    this.#options.onNote(`Writing with commands, which is slower than loading tables: ${reason}.`);
+    this.#options.onNote(describeRefusal(reason));
   }
 
   /** A load may have begun under the number of a keyspace for which the source has a name. */

@@ -16,7 +16,7 @@ import {
   readChunk,
 } from '../../../../dynamo/protocol/messages/collection-chunks.ts';
 import { slotOf } from '../../../../dynamo/ring/slot.ts';
-import { decodeEnvelope } from '../../../../parts/datatypes/envelope.ts';
+import { decodeEnvelope, sizeOfValue } from '../../../../parts/datatypes/envelope.ts';
 import { pagesOfHead } from '../../../../parts/datatypes/head.ts';
 import { childPagesOf } from '../../../../parts/datatypes/tree/node.ts';
 import { payloadOfCollection } from '../../../../parts/rdb/dump.ts';
@@ -85,7 +85,8 @@ export class TableWriter {
     const parts = listPartsIfSmall(stagedParts(staging, found));
     if (parts !== undefined) {
       const { payload, version } = payloadOfCollection(found.type, parts);
-      this.#sender.addPayload(key, { payload, version, expiresAt: found.expiresAt }, slot);
+      const builtBytes = sizeOfValue({ value: found.envelope, isCollection: true });
+      this.#sender.addPayload(key, { payload, version, expiresAt: found.expiresAt }, builtBytes);
       return true;
     }
     // A batch has room for one more value of the maximum size, and a stream entry may be larger.
