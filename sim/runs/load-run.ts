@@ -2,7 +2,7 @@
 // of load-workload.ts. Afterwards every key must be right, the replicas must converge, and each
 // disk must have exactly the pages that its heads refer to.
 
-import { PATIENCE_MS } from '../../src/log/leader/maintenance/chunks.ts';
+import { PAGES_KEPT_MS } from '../../src/cluster/keyspace/load/batch-coordinator.ts';
 import { KEYSPACES } from '../cluster/cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { LoadWorkload } from '../workloads/load-workload.ts';
@@ -38,7 +38,7 @@ export async function runLoad(seed: number, options: SerialRunOptions = {}): Pro
     await world.settle(workload.end());
     await deliverHints(nodes);
     await compareAll(nodes);
-    findings.push(...(await checkPagesAtRest(cluster, 2 * PATIENCE_MS)));
+    findings.push(...(await checkPagesAtRest(cluster, 2 * PAGES_KEPT_MS)));
     findings.push(...(await world.settle(workload.check())));
     await sendDueRequests(cluster, progress, [workload]);
     await world.settle(cluster.closeAll());

@@ -28,16 +28,19 @@ import type { Chunk } from '../../../dynamo/protocol/messages/collection-chunks.
 import type { RunOnPages } from '../../../dynamo/protocol/messages/page-commands.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
-import { idOfLoadedChunk, PATIENCE_MS } from '../../../log/leader/maintenance/chunks.ts';
+import { idOfLoadedChunk } from '../../../log/leader/maintenance/chunks.ts';
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import type { EncodingLimits } from '../../../parts/datatypes/encoding-limits.ts';
 import { type BuildOrder, type BuiltBatch, copyChunk } from './batch-builder.ts';
 import type { BatchResult, LoadException } from './load-batch.ts';
-import { type LoadLink, STEP_MS_MAX } from './load-link.ts';
+import { BATCH_MS_MAX, type LoadLink } from './load-link.ts';
 import { findMissingCopies, listHolders } from './load-quorum.ts';
 import type { Records } from './load-records.ts';
 import type { LoadReplica, ParcelOfRecords } from './load-replica.ts';
 import type { Stamp } from './load-stamp.ts';
+
+/** The sweeper keeps the pages of a batch for this long, because their heads may still follow. */
+export const PAGES_KEPT_MS = BATCH_MS_MAX + 60_000;
 
 export interface CoordinatorDependencies {
   readonly context: ReplicationContext;
@@ -109,8 +112,8 @@ export class BatchCoordinator {
       nowMs: this.#beganMs,
       timeLeadMs: timeLeadMs(),
       encodingLimits,
-      keptUntilMs: this.#beganMs + PATIENCE_MS,
-      idSeed: link.nameParcel(),
+      keptUntilMs: this.#beganMs + PAGES_KEPT_MS,
+      idSeed: link.drawId(),
     };
     const job = jobs.start('load', order);
     budget.pace('backup', job);
@@ -121,7 +124,7 @@ export class BatchCoordinator {
   async #storeTables({ keyRecords, pageRecords, siblingsMax }: BuiltBatch): Promise<Set<number>> {
     const { link, replicas } = this.#dependencies;
     const { keyspace, time } = this.#batch;
-    const deadlineMs = this.#beganMs + STEP_MS_MAX;
+    const deadlineMs = this.#beganMs + BATCH_MS_MAX;
     const release = this.#context.replica.loads.hold(keyspace);
     try {
       const pages = pageRecords && (await this.#send(pageRecords));
@@ -148,7 +151,7 @@ export class BatchCoordinator {
 
   async #send({ bytes, outline }: Records): Promise<ParcelOfRecords> {
     const { link } = this.#dependencies;
-    const parcel = link.nameParcel();
+    const parcel = link.drawId();
     this.#parcels.push(parcel);
     await this.#step((member) => link.sendParcel(member, parcel, asBuffer(bytes)));
     return { keyspace: this.#batch.keyspace, parcel, outline };

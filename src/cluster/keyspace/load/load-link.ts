@@ -1,6 +1,9 @@
 // Carries the steps of a load between nodes. The bytes for a step travel ahead of it as a parcel,
 // in pieces that are small enough not to delay the requests of clients. A node calls itself
 // directly. Parcels are in memory only, and their total size is limited.
+//
+// A step takes as long as the budget of a busy node makes it take. So its node responds that it is
+// pending, and the caller asks again.
 
 import { badBytes } from '../../../base/bytes.ts';
 import { type ErrorCode, KvorumError } from '../../../base/errors.ts';
@@ -10,17 +13,21 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { BOOLEAN, json, REMAINING_BYTES } from '../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../../dynamo/protocol/calls/peer-call.ts';
+import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import { record, U32, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 
+/** A batch is given up after this time, which even a starved node does not need. */
+export const BATCH_MS_MAX = 240_000;
 const PIECE_BYTES = 512 * 1024;
 const PIECES_IN_FLIGHT = 4;
 /** A node takes no further parcel while it has this much. That is enough for several loads. */
 const PARCEL_BYTES_MAX = 96 * 1024 * 1024;
-/** How long a step may take. A node that goes down is not awaited. */
-export const STEP_MS_MAX = 45_000;
-/** A parcel whose sender has vanished is dropped after this time without a use. */
-const PARCEL_LEASE_MS = 2 * STEP_MS_MAX;
+/** The timeout of a request, as a multiple of the time for which its receiver may wait. */
+const TIMEOUT_FACTOR = 3;
+const LOSSES_MAX = 3;
+/** A parcel whose sender has vanished is dropped after this time, or sooner if room is needed. */
+const IDLE_PARCEL_MS = { most: 300_000, least: 60_000 };
 
 interface Piece {
   readonly parcel: number;
@@ -30,11 +37,13 @@ interface Piece {
 }
 
 interface StepRequest {
+  readonly id: number;
   readonly name: string;
   readonly argument: unknown;
 }
 
 interface StepResponse {
+  readonly isPending?: true;
   readonly result?: unknown;
   readonly error?: { readonly code: ErrorCode; readonly message: string; readonly fix: string };
 }
@@ -73,6 +82,7 @@ interface Parcel {
   readonly bytes: Buffer;
   /** The offsets of the pieces that have not arrived. */
   readonly missing: Set<number>;
+  usedMs?: number;
   lease?: Timer;
 }
 
@@ -81,6 +91,8 @@ export class LoadLink {
   readonly #calls: PeerCalls;
   readonly #steps = new Map<string, (argument: never) => unknown>();
   readonly #parcels = new Map<number, Parcel>();
+  /** The steps that other nodes have started here, by their ids. */
+  readonly #running = new Map<number, Promise<StepResponse>>();
   readonly #dropParcel: RemoteStep<number, void>;
 
   constructor(context: ReplicationContext, calls: PeerCalls) {
@@ -102,15 +114,24 @@ export class LoadLink {
   ): RemoteStep<Argument, Result> {
     this.#steps.set(name, run);
     return async (member, argument) => {
-      if (member === this.#context.view.self) return await run(argument);
-      const { error, result } = await this.#call(member, LOAD_STEP.encode({ name, argument }));
+      const { clock, view } = this.#context;
+      if (member === view.self) return await run(argument);
+      const endMs = clock.monotonicMs() + BATCH_MS_MAX;
+      const request = LOAD_STEP.encode({ id: this.drawId(), name, argument });
+      let response = await this.#call(member, request);
+      while (response.isPending) {
+        // A step may never end on a disk that has stalled.
+        if (view.rejectsWrites(member) || clock.monotonicMs() > endMs) throw noAnswer(view, member);
+        response = await this.#call(member, request);
+      }
+      const { error, result } = response;
       if (error !== undefined) throw new KvorumError(error.code, error.message, error.fix);
       return result as Result;
     };
   }
 
-  /** Returns a number for a parcel. All members that get the same bytes may use it. */
-  nameParcel(): number {
+  /** Returns a random number of 52 bits, which names a parcel or a step on all members. */
+  drawId(): number {
     const { random } = this.#context;
     return random.u32() * 2 ** 20 + (random.u32() >>> 12);
   }
@@ -147,31 +168,50 @@ export class LoadLink {
     return parcel.bytes;
   }
 
+  /** Repeats a request that is lost, as long as the member is alive. */
   async #call<Response>(member: MemberIndex, request: PeerRequest<Response>): Promise<Response> {
-    const { view } = this.#context;
-    const options = { budgetMs: STEP_MS_MAX, nodes: [view.nodeNumber(member)] };
-    const [response] = (await this.#calls.broadcast(request, options)) ?? [];
-    if (response !== undefined) return response;
-    const why = `${view.nameOf(member)} did not respond`;
-    throw new KvorumError('NO_ANSWER', why, 'Run the command again when the node is up.');
+    const { requestMs, view } = this.#context;
+    const options = { budgetMs: TIMEOUT_FACTOR * requestMs, nodes: [view.nodeNumber(member)] };
+    for (let losses = 0; losses < LOSSES_MAX && view.isAlive(member); losses++) {
+      const [response] = (await this.#calls.broadcast(request, options)) ?? [];
+      if (response !== undefined) return response;
+    }
+    throw noAnswer(view, member);
   }
 
   async #respond(request: StepRequest | undefined): Promise<StepResponse> {
-    const run = this.#steps.get(request?.name ?? '');
-    if (request === undefined || run === undefined) throw badBytes('an unknown step of a load');
-    try {
-      return { result: await run(request.argument as never) };
-    } catch (error) {
-      if (!(error instanceof KvorumError)) throw error;
-      return { error: { code: error.code, message: error.message, fix: error.fix } };
-    }
+    const { clock, requestMs } = this.#context;
+    if (request === undefined) throw badBytes('a step of a load is empty');
+    const { promise, resolve } = Promise.withResolvers<StepResponse>();
+    const timer = clock.after(requestMs, () => resolve({ isPending: true }));
+    const running = this.#running.get(request.id) ?? this.#start(request);
+    return await Promise.race([running, promise]).finally(() => timer.cancel());
+  }
+
+  /** The response is kept for as long as the caller may repeat its request. */
+  #start({ argument, id, name }: StepRequest): Promise<StepResponse> {
+    const { clock, requestMs } = this.#context;
+    const step = this.#steps.get(name);
+    if (step === undefined) throw badBytes(`a load has no step "${name}"`);
+    const run = async (): Promise<StepResponse> => {
+      try {
+        return { result: await step(argument as never) };
+      } catch (error) {
+        if (!(error instanceof KvorumError)) throw error;
+        return { error: { code: error.code, message: error.message, fix: error.fix } };
+      } finally {
+        clock.after(LOSSES_MAX * TIMEOUT_FACTOR * requestMs, () => this.#running.delete(id));
+      }
+    };
+    const running = run();
+    this.#running.set(id, running);
+    return running;
   }
 
   #receive({ bytes, offset, parcel: id, totalBytes }: Piece): boolean {
     let parcel = this.#parcels.get(id);
     if (parcel === undefined) {
-      const heldBytes = this.#parcels.values().reduce((sum, each) => sum + each.bytes.length, 0);
-      if (heldBytes >= PARCEL_BYTES_MAX) return false;
+      if (!this.#makeRoom()) return false;
       const missing = new Set(listOffsets(totalBytes));
       parcel = { bytes: Buffer.allocUnsafeSlow(totalBytes), missing };
       this.#parcels.set(id, parcel);
@@ -184,9 +224,23 @@ export class LoadLink {
     return true;
   }
 
+  /** Returns whether a further parcel may arrive. */
+  #makeRoom(): boolean {
+    const idleSinceMs = this.#context.clock.monotonicMs() - IDLE_PARCEL_MS.least;
+    let heldBytes = this.#parcels.values().reduce((sum, { bytes }) => sum + bytes.length, 0);
+    for (const [id, { bytes, usedMs = idleSinceMs }] of this.#parcels) {
+      if (heldBytes < PARCEL_BYTES_MAX || usedMs >= idleSinceMs) continue;
+      this.#drop(id);
+      heldBytes -= bytes.length;
+    }
+    return heldBytes < PARCEL_BYTES_MAX;
+  }
+
   #renew(id: number, parcel: Parcel): void {
+    const { clock } = this.#context;
+    parcel.usedMs = clock.monotonicMs();
     parcel.lease?.cancel();
-    parcel.lease = this.#context.clock.after(PARCEL_LEASE_MS, () => this.#drop(id));
+    parcel.lease = clock.after(IDLE_PARCEL_MS.most, () => this.#drop(id));
   }
 
   #drop(id: number): void {
@@ -197,6 +251,11 @@ export class LoadLink {
 
 function listOffsets(totalBytes: number): number[] {
   return Array.from({ length: Math.ceil(totalBytes / PIECE_BYTES) }, (_, at) => at * PIECE_BYTES);
+}
+
+function noAnswer(view: ClusterView, member: MemberIndex): KvorumError {
+  const why = `${view.nameOf(member)} did not respond`;
+  return new KvorumError('NO_ANSWER', why, 'Run the command again when the node is up.');
 }
 
 export function tooManyBatches(node: string): KvorumError {

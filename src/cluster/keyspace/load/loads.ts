@@ -255,7 +255,7 @@ export class Loads {
     const bytes = part.bytes.length < request.batch.length ? copyUnpooled(part.bytes) : part.bytes;
     const candidates = this.#listCoordinators(keyspace, fromSlot);
     for (const member of candidates) {
-      const parcel = this.#link.nameParcel();
+      const parcel = this.#link.drawId();
       try {
         await this.#link.sendParcel(member, parcel, bytes);
         const batch = { keyspace, time, fromSlot, toSlot, encodingLimits, parcel };

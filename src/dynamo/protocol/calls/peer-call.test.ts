@@ -181,7 +181,7 @@ const SAMPLES = {
   ),
   'load-step': sample(
     LOAD_STEP,
-    [{ name: 'drop', argument: 7 }, '65 {"name":"drop","argument":7}'],
+    [{ id: 1, name: 'drop', argument: 7 }, '65 {"id":1,"name":"drop","argument":7}'],
     [{ result: [1] }, '{"result":[1]}'],
   ),
   'advise-order': sample(ADVICE_CALLS.order, [[0, keyspace], '34 00 c8'], [null, '']),

@@ -29,7 +29,7 @@ import type { BatchKeys } from '../write-set/batch-keys.ts';
 import { ChunkWalk } from './chunk-walk.ts';
 
 /** Time for which a leader waits for the next chunk of a backup or restore. */
-export const PATIENCE_MS = 120_000;
+const PATIENCE_MS = 120_000;
 /** A finished freeze lasts this long, because its batch may run again. */
 const LINGER_MS = 3_000;
 

@@ -5,7 +5,7 @@ import type { Slot } from '../../../base/ids.ts';
 import { isLive } from '../../../dynamo/causality/siblings.ts';
 import type { Sweep, SweepState } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { ANCHOR } from '../../../dynamo/protocol/page-keys.ts';
-import { decodeAnchor, headOf } from '../pages/anchor.ts';
+import { decodeAnchor, headOf, isLoadSuperseded } from '../pages/anchor.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';
 import { WriteSetPages } from '../write-set/write-set-pages.ts';
 
@@ -31,7 +31,11 @@ export function sweep(
       );
       return hasMore ? 'trimming' : 'needed';
     }
-    if (keys.writeSet.nowMs < keptUntilMs) return 'needed';
+    const isSuperseded = isLoadSuperseded(
+      keys.pages.objectBefore({ slot, id, page: ANCHOR }),
+      object,
+    );
+    if (keys.writeSet.nowMs < keptUntilMs && !isSuperseded) return 'needed';
     // Whatever has replaced the head may be on this node only, and a later leader may have a slower
     // clock. So the entry that gives up the pages also settles the key.
     const { siblings } = object;

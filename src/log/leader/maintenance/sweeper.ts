@@ -43,7 +43,7 @@ import { PAGE_MARK } from '../../../dynamo/replication/replica/entry-marks.ts';
 import { type CollectionId, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 import type { ScanLimits } from '../../../parts/storage/engine.ts';
-import { bytesOfPage, decodeAnchor, headOf, idOf } from '../pages/anchor.ts';
+import { bytesOfPage, decodeAnchor, headOf, idOf, isLoadSuperseded } from '../pages/anchor.ts';
 
 const TICK_MS = 1_000;
 /** Time from a change of pages, or from the node's start, to the next walk over a slot. */
@@ -176,12 +176,15 @@ export class Sweeper implements PageListener {
   async #freeUnused(suspect: Suspect): Promise<void> {
     const { view } = this.#context;
     const { id, slot } = suspect;
-    const bytes = bytesOfPage(await this.#copyOf(suspect, pageKey({ slot, id, page: ANCHOR })));
+    const anchor = await this.#copyOf(suspect, pageKey({ slot, id, page: ANCHOR }));
+    const bytes = bytesOfPage(anchor);
     if (bytes === undefined) return await this.#freeAll(suspect, false);
     const { detached, keptUntilMs, key } = decodeAnchor(bytes);
-    const head = headOf(await this.#copyOf(suspect, key), id, view.erasableMs());
+    const object = await this.#copyOf(suspect, key);
+    const head = headOf(object, id, view.erasableMs());
     if (head === undefined) {
-      if (view.wallMs() < keptUntilMs) return this.#walkAt(suspect, keptUntilMs);
+      const isKept = view.wallMs() < keptUntilMs && !isLoadSuperseded(anchor, object);
+      if (isKept) return this.#walkAt(suspect, keptUntilMs);
       return await this.#freeAll(suspect, true);
     }
     if (head.expiresAt !== 0) this.#walkAt(suspect, head.expiresAt);

@@ -7,8 +7,10 @@
 
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { hasExpired } from '../../../base/expiry.ts';
+import { LOG } from '../../../dynamo/causality/position.ts';
 import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { isStub } from '../../../dynamo/causality/stub.ts';
+import { covers } from '../../../dynamo/causality/version-vector.ts';
 import { readMany } from '../../../dynamo/protocol/field-codec.ts';
 import { type CollectionId, idOfValue, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
@@ -53,6 +55,14 @@ export function idOf(sibling: Sibling): CollectionId {
 /** Returns the sibling that refers to the pages, unless it had expired at `erasableMs`. */
 export function headOf({ siblings }: StoredObject, id: CollectionId, erasableMs: number) {
   return siblings.find((each) => idOf(each) === id && !hasExpired(each.expiresAt, erasableMs));
+}
+
+/**
+ * Whether a load has written the anchor, and the object of its key has superseded the head, which
+ * has the same dot. The pages then need not be kept for that head.
+ */
+export function isLoadSuperseded(anchor: StoredObject, { context }: StoredObject): boolean {
+  return anchor.siblings.every(({ dot }) => dot.actor !== LOG && covers(context, dot));
 }
 
 /** Returns the bytes of a page, or undefined if it does not exist or has been freed. */

@@ -35,9 +35,6 @@ test('the writes and deletes of clients win, also long after them', async () => 
   equal(await s.send('n3', 'HLEN', 'large'), 20);
   await s.expect([own]);
   equal(await s.send('n3', 'DBSIZE'), KEYS.length - 1);
-  await s.end();
-  await s.world.runFor(125_000);
-  await s.pages.expectNoLeftovers(40_000);
 });
 
 for (const { name, number: keyspace } of [...KEYSPACES, LINEAR]) {
@@ -170,6 +167,18 @@ test('a batch can be repeated after a crash at any moment, and leaves no file be
       equal(files.filter(tableNumberOf).length, listed, name);
     }
   }
+});
+
+test('a batch outlasts the timeouts of requests', async () => {
+  const gate = new TableGate();
+  const s = await LoadScenario.start({ saboteur: gate.saboteur, size: 4, ...WITHOUT_REPAIR });
+  const outsider = s.cluster.names.find((name) => !s.cluster.holders('0/large').includes(name));
+  const loading = s.startBatch(encodeBatch([LARGE]), outsider);
+  await s.world.runFor(50_000);
+  equal(gate.waiting, 3);
+  gate.open();
+  deepEqual(await s.world.settle(loading), { keys: 1, exceptions: [] });
+  await s.expect([LARGE]);
 });
 
 test('no table is added after the end of its load', async () => {

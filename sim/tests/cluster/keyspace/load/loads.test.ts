@@ -50,8 +50,7 @@ for (const { name, number: keyspace } of [...KEYSPACES, LINEAR]) {
     equal(await s.send('n2', 'APPEND', 'k1', '+'), 3);
     equal(await s.send('n3', 'GET', 'k1'), 'v1+');
     for (const { key } of KEYS) equal(await s.send('n2', 'DEL', key), 1);
-    await s.world.runFor(125_000);
-    await s.pages.expectNoLeftovers(40_000);
+    await s.world.runFor(5_000);
     deepEqual(await s.readDisk('n3'), { objects: new Map(), pages: new Map() });
   });
 }
