@@ -10,6 +10,7 @@
 //   npm run sim -- --nodes 12           a cluster of this size; with --moves and --serial too
 //   npm run sim -- --short              much shorter runs with few clients; with --moves too
 //   npm run sim -- --feed               consumers of the change feed under all faults
+//   npm run sim -- --search             queries of a search index under all faults
 //   npm run sim -- --backups            backups under all faults; with --moves too
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
@@ -55,6 +56,7 @@ interface Options {
   readonly replicaReads?: boolean;
   readonly leases?: boolean;
   readonly feed?: boolean;
+  readonly search?: boolean;
   readonly backups?: boolean;
   readonly trees?: boolean;
   readonly spread?: boolean;
@@ -89,6 +91,7 @@ const program = new Command('sim')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
   .option('--serial', 'check that transactions, scripts and counters are strictly serializable')
   .option('--feed', 'check that a copy from the change feed equals its keyspace')
+  .option('--search', 'check that queries of an index agree with a scan of a model')
   .option('--backups', 'check that each backup is a state that the cluster has had')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--replica-reads', 'with --serial: check the reads of collections without the leader')
@@ -135,6 +138,7 @@ const order: WorkerRequest = {
   isSerial: options.serial || options.leases,
   hasLeases: options.leases,
   isFeed: options.feed,
+  isSearch: options.search,
   isBackups: options.backups,
   isTrees: options.trees,
   isSpread: options.spread,
@@ -205,6 +209,7 @@ function print(report: Report): void {
     redis && '--redis',
     serial && '--serial',
     options.feed && '--feed',
+    options.search && '--search',
     backups && '--backups',
     trees && '--trees',
     options.spread && '--spread',

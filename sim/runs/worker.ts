@@ -20,6 +20,8 @@ export interface WorkerRequest {
   readonly isSerial?: boolean | undefined;
   /** Whether to use the runs of runs/feed-run.ts. */
   readonly isFeed?: boolean | undefined;
+  /** Whether to use the runs of runs/search-run.ts. */
+  readonly isSearch?: boolean | undefined;
   /** Whether to use the runs of backup/backup-run.ts. */
   readonly isBackups?: boolean | undefined;
   /** Whether to use the runs of runs/tree-run.ts. */
@@ -57,6 +59,10 @@ async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findin
   if (workerRequest.isFeed) {
     const { runFeed } = await import('./feed-run.ts');
     return (seed) => runFeed(seed, workerRequest.scenario);
+  }
+  if (workerRequest.isSearch) {
+    const { runSearch } = await import('./search-run.ts');
+    return (seed) => runSearch(seed, workerRequest.scenario);
   }
   if (workerRequest.isBackups) {
     const { runBackups } = await import('./backup-run.ts');

@@ -61,6 +61,10 @@ export class SweepCluster {
     return new SweepCluster(cluster, time, form);
   }
 
+  get hasHadIndexes(): boolean {
+    return this.#cluster.running().some(({ topology }) => topology.indexes !== undefined);
+  }
+
   /** Throws if the commands of the case, or of the bystander, do not succeed. */
   async measure(sweepCase: SweepCase, size: number): Promise<Measurement> {
     const { world } = this.#cluster;

@@ -63,6 +63,9 @@ export class Sweep {
     } catch (error) {
       this.#clusters.clear();
       return { findings: [`failed: ${messageOf(error)}`] };
+    } finally {
+      // The upkeep of an index would count towards the costs of later cases.
+      if (cluster.hasHadIndexes) this.#clusters.delete(nodeCount);
     }
   }
 

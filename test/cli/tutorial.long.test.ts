@@ -23,8 +23,8 @@ const PAGES = [
   'start.md',
   'guides/recipes.md',
   'guides/merge-functions.md',
-  'guides/search.md',
   'concepts/overview.md',
+  'guides/search.md',
 ];
 const START = /^npx kvorum dev( --|$)/;
 /** The commands that observe background work, so that their output needs time to settle. */
@@ -143,7 +143,7 @@ class Terminals {
 }
 
 test(
-  'the tutorial, two guides and the overview print what their pages show',
+  'the tutorial, three guides and the overview print what their pages show',
   requires('redis-cli', 'curl'),
   async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'kvorum-tutorial-'));

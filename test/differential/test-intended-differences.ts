@@ -110,8 +110,11 @@ export const DIFFERENCES: readonly Difference[] = [
     ],
   },
   {
-    topic: '`MODULE LIST`',
-    cases: [{ example: ['MODULE LIST'], command: /^MODULE LIST$/, ours: /search.*ReJSON/ }],
+    topic: 'modules',
+    cases: [
+      { example: ['MODULE LIST'], command: /^MODULE LIST$/, ours: /search.*ReJSON/ },
+      { example: ['ACL CAT'], command: /^ACL CAT$/, ours: /json.*search/ },
+    ],
   },
   {
     topic: '`CONFIG GET`',

@@ -2,6 +2,7 @@
 // however many indexes it has. Each index has its own cursor, and the consumer acknowledges only
 // what all of them have passed.
 
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { DiskState } from '../../../dynamo/protocol/disk-state.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { AcknowledgedCursor, Registration } from '../feed/consumers.ts';
@@ -20,7 +21,7 @@ export interface FollowerProgress {
 
 export function registrationOf(map: ClusterMap, database: number) {
   return {
-    name: `search:${map.nameOf(map.self)}:${database}`,
+    name: nameConsumer(map.nameOf(map.self), database),
     user: '',
     database,
     isOfIndexes: true,
@@ -32,9 +33,22 @@ export function registrationOf(map: ClusterMap, database: number) {
 export function findOwnConsumers(map: ClusterMap): Map<number, number> {
   const own = new Map<number, number>();
   for (const { database = 0, id, isOfIndexes, name } of map.topology.consumers ?? []) {
-    if (isOfIndexes && name === registrationOf(map, database).name) own.set(database, id);
+    if (isOfIndexes && name === nameConsumer(map.nameOf(map.self), database)) own.set(database, id);
   }
   return own;
+}
+
+/** Returns the ids of the consumers whose members have left or are lost. */
+export function listAbandonedConsumers(map: ClusterMap): number[] {
+  const abandoned = map.topology.consumers?.filter(({ database = 0, isOfIndexes, name }) => {
+    const isOwner = (member: MemberIndex) => name === nameConsumer(map.nameOf(member), database);
+    return isOfIndexes && !map.present.some(isOwner);
+  });
+  return abandoned?.map(({ id }) => id) ?? [];
+}
+
+function nameConsumer(member: string, database: number): string {
+  return `search:${member}:${database}`;
 }
 
 /** Does nothing while an index has no cursor of the consumer. Never rejects. */

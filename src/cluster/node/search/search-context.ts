@@ -12,7 +12,7 @@ export interface SearchDependencies extends BaseContext {
   readonly disk: Disk;
   readonly map: ClusterMap;
   readonly feed: Pick<ChangeFeed, 'consumers' | 'readKeys' | 'step'>;
-  readonly controller: Pick<Controller, 'change' | 'fetchLatest'>;
+  readonly controller: Pick<Controller, 'change' | 'fetchLatest' | 'isController'>;
 }
 
 export interface SearchContext extends SearchDependencies {

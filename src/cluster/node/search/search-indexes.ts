@@ -14,7 +14,7 @@ import type { Steps } from '../../../parts/datatypes/steps.ts';
 import { type IndexDefinition, parseDefinition } from '../../../parts/search/definition.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import { formatIndexRecord, type IndexRecord, nameOfIndex } from '../../topology/index-records.ts';
-import { acknowledgeOldest, findOwnConsumers } from './index-consumers.ts';
+import { acknowledgeOldest, findOwnConsumers, listAbandonedConsumers } from './index-consumers.ts';
 import { IndexDefinitions, type IndexName } from './index-definitions.ts';
 import { nameOfIndexFile, parseIndexFileName } from './index-file.ts';
 import { IndexFollower } from './index-follower.ts';
@@ -212,7 +212,10 @@ export class SearchIndexes {
 
   /** After a start, the consumers wait a while for the queries that will need them again. */
   async #updateConsumers(nowMs: number): Promise<void> {
-    const { feed, map } = this.#context;
+    const { controller, feed, map } = this.#context;
+    if (controller.isController) {
+      for (const id of listAbandonedConsumers(map)) await feed.consumers.remove(id);
+    }
     for (const [database, id] of findOwnConsumers(map)) {
       const progress = this.#listFollowers()
         .filter(({ hasOverflowed, record }) => record.database === database && !hasOverflowed)

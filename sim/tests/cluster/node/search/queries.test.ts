@@ -2,7 +2,9 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { createFields, type SourceKey } from '../../../../cluster/load-batches.ts';
 import { ReplyError } from '../../../../cluster/redis-client.ts';
+import { LoadScenario } from '../../../../scenarios/test-load-scenario.ts';
 import {
   beginSearch,
   CREATE,
@@ -36,6 +38,17 @@ test('a query fails while a slot has no majority, and succeeds again afterwards'
   match(await scenario.errorOf('n1', ...queryOf('*')), /^CLUSTERDOWN .*majority.*\[NO_ANSWER\]$/);
   await scenario.start('n2');
   deepEqual(await find('n1'), ['doc:1', 'doc:2']);
+});
+
+test('a query sees the keys that an import has loaded as tables', async () => {
+  const { scenario, find } = await beginSearch();
+  await find('n2');
+  const load = new LoadScenario(scenario);
+  await load.begin();
+  const small: SourceKey = { key: 'doc:small', fields: [['color', 'red']] };
+  const large: SourceKey = { key: 'doc:large', fields: [['color', 'red'], ...createFields(40)] };
+  deepEqual(await load.load([small, large]), {});
+  deepEqual(await find('n2', '@color:{red}'), ['doc:1', 'doc:large', 'doc:small']);
 });
 
 test('concurrent queries share a pass', async () => {

@@ -107,6 +107,27 @@ test('a dropped index soon leaves no memory, no file and no consumer', async () 
   deepEqual(cluster.node('n3')?.metrics().consumers, []);
 });
 
+test('queries see each write while a node is replaced, and its consumer then ends', async () => {
+  const { scenario, cluster, world, nodeOf, fill, find } = await beginSearch(3, {
+    moveBytesPerSecond: 20_000,
+  });
+  await fill(40);
+  await find('n3');
+  ok(await world.settle(cluster.join('n4', { replaces: 'n3' })));
+  let movingCount = 0;
+  const isMember = () => nodeOf('n1').servers.peers.some(({ name }) => name === 'n3');
+  for (let size = 100; isMember(); size++) {
+    movingCount += Number(nodeOf('n1').topology.placement.moving !== undefined);
+    await scenario.send('n1', 'HSET', 'doc:1', 'size', size);
+    deepEqual(await find('n2', `@size:[${size} ${size}]`), ['doc:1']);
+    await world.runFor(200);
+  }
+  ok(movingCount > 3, `${movingCount} queries have run during the move`);
+  await world.runFor(UPKEEP_MS);
+  const { consumers } = nodeOf('n1').metrics();
+  deepEqual(consumers.map(({ name }) => name).sort(), ['search:n1:0', 'search:n2:0']);
+});
+
 test('the indexes of the nodes do not count among the 256 consumers', async () => {
   const { world, nodeOf, find } = await beginSearch(1, WITHOUT_REPAIR);
   const { consumers } = nodeOf('n1').feed;

@@ -12,10 +12,12 @@ export const INDEXES_NOTE =
 export const INDEX_MODULES: readonly string[] = ['ft_index0', 'Vk-Search'];
 
 /** RediSearch replicates variants of the commands, such as FT._CREATEIFNX. */
-const DEFINITION_COMMAND = /^_?ft\._?(create|alter|dropindex|alias(add|del|update))(ifn?x)?$/;
+const DEFINITION_COMMAND = /^_?ft\._?(create|alter|drop(index)?|alias(add|del|update))(ifn?x)?$/;
 
 /** Whether a logged command changes the definition of an index, and no key. */
 export function changesOnlyIndex({ name, words }: LoggedCommand): boolean {
-  const deletesDocuments = name.includes('drop') && `${words[2]}`.toUpperCase() === 'DD';
-  return DEFINITION_COMMAND.test(name) && !deletesDocuments;
+  if (!DEFINITION_COMMAND.test(name)) return false;
+  const option = words[2]?.toString('latin1').toUpperCase() ?? '';
+  if (name.includes('dropindex')) return option !== 'DD';
+  return !name.includes('drop') || option.endsWith('KEEPDOCS');
 }
