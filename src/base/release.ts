@@ -40,6 +40,9 @@ export const SEARCH_RELEASE = 6;
 /** The first release that stores JSON documents (base/data-types.ts). */
 export const JSON_RELEASE = 6;
 
+/** The first release that loads imports and restores as tables (keyspace/load/). */
+export const LOAD_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

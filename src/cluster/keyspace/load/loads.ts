@@ -10,7 +10,7 @@
 import { copyUnpooled } from '../../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { formatRelease } from '../../../base/release.ts';
+import { formatRelease, LOAD_RELEASE } from '../../../base/release.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
 import { fromMillis, type HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
@@ -33,8 +33,6 @@ import { findMissingCopies, nameReplicas } from './load-quorum.ts';
 import { LoadReplica } from './load-replica.ts';
 import { chooseLoadTime } from './load-stamp.ts';
 
-/** The first release that loads tables. */
-const LOAD_RELEASE = 6;
 /** A node works on this many batches that commands have sent to it. A command sends two. */
 const BATCHES_MAX = 4;
 /** The time of a load comes from a node, so it cannot be far ahead of this node's clock. */
