@@ -18,8 +18,8 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'the feed lists changes without waiting for marked keys',
     file: 'src/cluster/node/feed/feed-member.ts',
-    text: 'await replica.marks.whenAllApplied(keyspace, { sender });\n    const state',
-    becomes: 'const state',
+    text: 'await replica.marks.whenAllApplied(keyspace, { sender });\n    const state =',
+    becomes: 'const state =',
   },
   {
     name: 'the feed ignores a flush',
