@@ -1,5 +1,6 @@
 // The table of client patterns. All of them run together, through every event of a routine run.
 
+import { playDocument } from './documents.ts';
 import { playFeatureFlags } from './feature-flags.ts';
 import { playLock } from './locks.ts';
 import { playMessages } from './messages.ts';
@@ -15,6 +16,7 @@ export const PATTERNS: Readonly<Record<string, Pattern>> = {
   lock: { everyMs: 500, play: playLock },
   queue: { everyMs: 1_500, play: playQueue },
   flags: { everyMs: 1_000, play: playFeatureFlags },
+  document: { everyMs: 1_500, play: playDocument },
   messages: { everyMs: 500, play: playMessages },
   'half-closed': { everyMs: 1_000, play: playHalfClosedPipeline },
   'reply-off': { everyMs: 1_000, play: playWritesWithoutReplies },

@@ -229,7 +229,8 @@ export class ExpiryNotifier {
       return;
     }
     const isUnread = slot !== undefined && claimExpiry(slot, at.key, expiredAtMs);
-    if (!(isUnread || wasUndecided) || this.#wasLoggedBefore(at, after, expiredAtMs)) return;
+    if (!(isUnread || wasUndecided)) return;
+    if (!recordsExpiry(before, after) && this.#wasLoggedBefore(at, after, expiredAtMs)) return;
     if (isUnread) this.#copyListener?.(at.keyspace, at.key, expiredAtMs);
     this.#report(toExpiry(at, before));
   }
@@ -365,6 +366,18 @@ export class ExpiryNotifier {
     if (!claimExpiry(slot, key, deadFrom(version))) return;
     this.#announce(toExpiry({ keyspace: slot.keyspace, slot: slot.slot, key }, version));
   }
+}
+
+/**
+ * Whether the sweeper has replaced an expired head. Its tombstone has the smallest time after that
+ * head (BatchKeys.expire()), so it seems to precede the expiry.
+ */
+function recordsExpiry(before: ObjectVersion, after: ObjectVersion): boolean {
+  const head = latestOf(before);
+  const latest = latestOf(after);
+  return (
+    head?.isCollection === true && latest?.isTombstone === true && latest.time === head.time + 1
+  );
 }
 
 /** Returns whether no read has handled the expiry yet, and makes the current read skip it. */
