@@ -13,7 +13,7 @@ import { retry } from '../retry.ts';
 /** A third of the lease. */
 const RENEWAL_MS = 20_000;
 /** A busy cluster paces a load by answering late. */
-const BATCH_TIMEOUT_MS = 120_000;
+const BATCH_TIMEOUT_MS = 300_000;
 /** A batch is retried for this long after its first failure. */
 const BATCH_RETRY_MS = 60_000;
 const RETRY_PAUSE_MS = 500;
