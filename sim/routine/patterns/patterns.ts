@@ -7,6 +7,7 @@ import { playMessages } from './messages.ts';
 import type { Pattern } from './pattern.ts';
 import { playQueue } from './queues.ts';
 import { playRateLimiter } from './rate-limiters.ts';
+import { playSearch } from './searches.ts';
 import { playSession } from './sessions.ts';
 import { playHalfClosedPipeline, playWritesWithoutReplies } from './unattended-writes.ts';
 
@@ -18,6 +19,7 @@ export const PATTERNS: Readonly<Record<string, Pattern>> = {
   flags: { everyMs: 1_000, play: playFeatureFlags },
   document: { everyMs: 1_500, play: playDocument },
   messages: { everyMs: 500, play: playMessages },
+  search: { everyMs: 1_000, play: playSearch },
   'half-closed': { everyMs: 1_000, play: playHalfClosedPipeline },
   'reply-off': { everyMs: 1_000, play: playWritesWithoutReplies },
 };
