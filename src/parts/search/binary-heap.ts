@@ -1,5 +1,4 @@
-// A priority queue. Adding an item takes constant time on average, so a query pays the logarithm
-// only for the few hits that it returns.
+// A priority queue, which adds an item or takes the first item in logarithmic time.
 
 export class BinaryHeap<Item> {
   readonly #items: Item[] = [];
@@ -11,6 +10,10 @@ export class BinaryHeap<Item> {
 
   get size(): number {
     return this.#items.length;
+  }
+
+  get first(): Item | undefined {
+    return this.#items[0];
   }
 
   add(item: Item): void {

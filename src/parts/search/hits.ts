@@ -4,12 +4,10 @@ import type { Steps } from '../datatypes/steps.ts';
 import type { Value } from './analysis.ts';
 import { ClauseBinder } from './clause-binder.ts';
 import type { Document, DocumentStore } from './document-store.ts';
-import { findCandidates, type Matcher, measureProbe, NO_MATCH } from './matchers.ts';
+import { findCandidates, measureProbe, NO_MATCH } from './matchers.ts';
 import type { SearchRequest } from './search-request.ts';
 import { COSTS, WorkMeter } from './work-meter.ts';
 
-/** Above this share of all documents, testing all of them is cheaper than merging postings. */
-const MERGED_SHARE_MAX = 0.25;
 const NO_DISTANCES: readonly number[] = [];
 
 export interface Hit {
@@ -39,7 +37,7 @@ export function* findHits(
     const meter = new WorkMeter();
     const binder = new ClauseBinder(store, meter);
     const root = yield* binder.bind(query.filter);
-    const lists = yield* listCandidates(store, root);
+    const lists = yield* findCandidates(store, root);
     const seen = lists.length > 1 ? new Set<Document>() : undefined;
     for (const { documents } of lists) {
       // Later entries are newer than the snapshot.
@@ -77,13 +75,6 @@ export function* findHits(
   } finally {
     snapshot.close();
   }
-}
-
-function* listCandidates(store: DocumentStore, root: Matcher) {
-  const candidates = yield* findCandidates(store, root);
-  if (candidates === undefined) return [store.all];
-  const { lists, count } = candidates;
-  return lists.length > 1 && count > MERGED_SHARE_MAX * store.all.count ? [store.all] : lists;
 }
 
 export type HitOrder = (one: Hit, other: Hit) => number;

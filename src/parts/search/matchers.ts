@@ -15,6 +15,8 @@ import { COSTS, type WorkMeter } from './work-meter.ts';
 /** The score of a document that does not match. Other scores are not negative. */
 export const NO_MATCH = -1;
 const NO_POSITIONS: Positions = [];
+/** Above this share of all documents, testing all of them is cheaper than merging postings. */
+const CANDIDATE_SHARE_MAX = 0.4;
 /** How quickly repetitions of a word stop counting, and how much the length of a text counts. */
 const BM25_K1 = 1.2;
 const BM25_B = 0.75;
@@ -128,14 +130,13 @@ function* propose(matcher: Matcher, countMax: number): Steps<Candidates | undefi
 }
 
 /** Finds few candidates for a whole query, at a cost that is proportional to their number. */
-export function* findCandidates(
-  store: DocumentStore,
-  root: Matcher,
-): Steps<Candidates | undefined> {
+export function* findCandidates(store: DocumentStore, root: Matcher): Steps<readonly Postings[]> {
+  const worthwhileMax = CANDIDATE_SHARE_MAX * store.all.count;
   // Listing a range of numbers takes time, so the limit grows until the best clause is within it.
   for (let countMax = 64; ; countMax *= 8) {
-    const candidates = yield* propose(root, Math.min(countMax, store.all.count));
-    if (candidates !== undefined || countMax >= store.all.count) return candidates;
+    const candidates = yield* propose(root, Math.min(countMax, worthwhileMax));
+    if (candidates !== undefined) return candidates.lists;
+    if (countMax >= worthwhileMax) return [store.all];
     yield;
   }
 }

@@ -227,6 +227,33 @@ test('each element type and metric gives the distance of its definition', () => 
   }
 });
 
+test('all elements of long vectors count', () => {
+  const elements = Array.from({ length: 23 }, (_, at) => at + 1);
+  const points = new SearchFixture(
+    'SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 23 DISTANCE_METRIC IP',
+    {
+      a: toHash({ v: toBlob(...elements) }),
+    },
+  );
+  const rows = points.read(
+    '*=>[KNN 1 @v $v AS far]',
+    'RETURN 1 far PARAMS 2 v',
+    toBlob(...elements),
+    DIALECT_2,
+  );
+  deepEqual(rows, [{ far: `${1 - (23 * 24 * 47) / 6}` }]);
+});
+
+test('a page deep in many matches is exact, and survives deletions', () => {
+  const numbers = new SearchFixture('SCHEMA n NUMERIC');
+  for (let at = 0; at < 1_000; at++)
+    numbers.put(`k${(at * 7) % 1_000}`, toHash({ n: (at * 7) % 1_000 }));
+  equal(numbers.list('*', 'SORTBY n DESC LIMIT 300 2'), 'k699 k698');
+  for (let n = 0; n < 200; n++) numbers.stored.delete(`k${n}`);
+  const page = numbers.search('*', 'SORTBY n LIMIT 0 2');
+  deepEqual([page.total, page.listRows().map(({ key }) => key)], [800, ['k200', 'k201']]);
+});
+
 test('JSON fields may have several values', () => {
   const first = { notes: ['red fox', 'blue sky'], tags: ['a,b', true, null], sizes: [1, 9] };
   const books = new SearchFixture(

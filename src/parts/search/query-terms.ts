@@ -11,6 +11,8 @@ import { normalize, removeEscapes, TERM_BYTES_MAX } from './words.ts';
 
 /** Each pattern may have to test all words of the index. */
 export const PATTERNS_MAX = 128;
+/** A short query could otherwise repeat a long parameter many times. */
+const SUBSTITUTED_BYTES_MAX = 1024 * 1024;
 /** As in Redis, a shorter prefix, suffix or infix matches nothing. */
 const AFFIX_BYTES_MIN = 2;
 
@@ -31,6 +33,7 @@ export class TermParser {
   /** A vector is decoded once, however often a query names it. */
   readonly #vectors = new Map<string, Vector>();
   #patternCount = 0;
+  #substitutedBytes = 0;
 
   constructor(lexer: QueryLexer, parameters: ReadonlyMap<string, Buffer>) {
     this.#lexer = lexer;
@@ -41,7 +44,10 @@ export class TermParser {
   resolve(token: QueryToken): string {
     if (!isTerm(token)) this.#lexer.refuseAt(token);
     if (token.kind !== 'parameter') return removeEscapes(token.text);
-    return this.#getParameter(token.text).toString('latin1', 0, TERM_BYTES_MAX);
+    const value = this.#getParameter(token.text).toString('latin1', 0, TERM_BYTES_MAX);
+    this.#substitutedBytes += value.length;
+    if (this.#substitutedBytes <= SUBSTITUTED_BYTES_MAX) return value;
+    return refuse(`ERR the parameters add more than ${SUBSTITUTED_BYTES_MAX} bytes to the query.`);
   }
 
   #getParameter(name: string): Buffer {
@@ -81,7 +87,6 @@ export class TermParser {
         let tag = this.resolve(first);
         while (isTerm(lexer.peek()) && !isPattern(lexer.peek())) {
           tag += ` ${this.resolve(lexer.next())}`;
-          if (tag.length > 2 * TERM_BYTES_MAX) tag = tag.slice(0, TERM_BYTES_MAX);
         }
         if (tag === '' && field !== undefined) requireIndexedEmpty([field]);
         tags.push(normalize(tag, isCaseSensitive));

@@ -18,6 +18,8 @@ import { computeDigest, type Source, SourceReader } from './source.ts';
 export const REPLY_BYTES_MAX = 256 * 1024 * 1024;
 /** The objects that hold one value of a result. */
 const VALUE_OVERHEAD_BYTES = 200;
+/** If more documents than this change while a page is read, the page is not full. */
+const SPARE_HITS = 256;
 /** Taking a hit from a heap costs about a microsecond. */
 const STEP_HITS = 256;
 
@@ -33,10 +35,10 @@ export class ResultPage {
   readonly request: SearchRequest;
   readonly #definition: IndexDefinition;
   readonly #replyBytesMax: number;
-  /** The hits that follow those of the page. */
+  /** The hits whose documents have not been asked for. */
   readonly #hits: BinaryHeap<Hit>;
-  /** For KNN, the hits that are not among the nearest. */
-  readonly #farther = new BinaryHeap(compareDistances);
+  /** The hits that replace failed hits, from the worst to the best. */
+  readonly #spares: Hit[] = [];
   readonly #awaited = new Map<string, Hit>();
   readonly #rows: Row[] = [];
   #total = 0;
@@ -60,11 +62,26 @@ export class ResultPage {
       options.replyBytesMax ?? REPLY_BYTES_MAX,
     );
     const { nearest } = request.query;
-    const heap = nearest === undefined ? page.#hits : page.#farther;
-    yield* findHits(store, request, { ...options, collect: (hit) => heap.add(hit) });
-    page.#total = page.#hits.size;
-    while (page.#total < (nearest?.count ?? 0) && page.#admitNextNearest()) {
-      if (page.#total % STEP_HITS === 0) yield;
+    const order = nearest === undefined ? chooseOrder(request) : compareDistances;
+    const needed = nearest?.count ?? request.offset + request.limit;
+    // Only the best hits are kept, so that a query's memory does not grow with its matches.
+    const worstFirst = new BinaryHeap<Hit>((one, other) => order(other, one));
+    const collect = (hit: Hit) => {
+      page.#total += 1;
+      if (worstFirst.size === needed + SPARE_HITS) {
+        if (order(hit, worstFirst.first as Hit) > 0) return;
+        worstFirst.takeFirst();
+      }
+      worstFirst.add(hit);
+    };
+    yield* findHits(store, request, { ...options, collect });
+    page.#total = Math.min(page.#total, nearest?.count ?? page.#total);
+    while (worstFirst.size > 0) {
+      const isSpare = worstFirst.size > needed;
+      const hit = worstFirst.takeFirst() as Hit;
+      if (isSpare) page.#spares.push(hit);
+      else page.#hits.add(hit);
+      if (worstFirst.size % STEP_HITS === STEP_HITS - 1) yield;
     }
     for (let skipped = 1; skipped <= request.offset && page.#hits.size > 0; skipped++) {
       page.#hits.takeFirst();
@@ -103,8 +120,7 @@ export class ResultPage {
     const reader = source?.type === this.#definition.keyType ? new SourceReader(source) : undefined;
     const hit = reader && (yield* this.#confirm(indexed, reader));
     if (reader === undefined || hit === undefined) {
-      this.#total -= 1;
-      this.#admitNextNearest();
+      this.#admitSpare();
     } else {
       const checkBytes = (bytes: number) => this.#checkRoomFor(bytes);
       const values = yield* listValues(this.request, hit, { reader, checkBytes });
@@ -113,12 +129,11 @@ export class ResultPage {
     this.#awaited.delete(key);
   }
 
-  #admitNextNearest(): boolean {
-    const hit = this.#farther.takeFirst();
-    if (hit === undefined) return false;
-    this.#hits.add(hit);
-    this.#total += 1;
-    return true;
+  /** Replaces a hit that has failed. KNN keeps its total, because the next hit is not counted. */
+  #admitSpare(): void {
+    const spare = this.#spares.pop();
+    if (spare !== undefined) this.#hits.add(spare);
+    if (spare === undefined || this.request.query.nearest === undefined) this.#total -= 1;
   }
 
   /** Returns the hit for the current document, if that matches. Its score remains the same. */

@@ -114,16 +114,19 @@ function multiply(query: Vector, joined: Vector, from: number): number {
   );
 }
 
-/** Two sums let the processor overlap the additions. */
+/** Four products at a time let the processor overlap the additions. */
 function sumProducts(query: Vector, joined: Vector, from: number): number {
-  let even = 0;
-  let odd = 0;
+  const { length } = query;
+  let sum = 0;
   let at = 0;
-  for (; at + 1 < query.length; at += 2) {
-    even += query[at]! * joined[from + at]!;
-    odd += query[at + 1]! * joined[from + at + 1]!;
+  for (let other = from; at + 3 < length; at += 4, other += 4) {
+    sum +=
+      query[at]! * joined[other]! +
+      query[at + 1]! * joined[other + 1]! +
+      (query[at + 2]! * joined[other + 2]! + query[at + 3]! * joined[other + 3]!);
   }
-  return even + odd + (at < query.length ? query[at]! * joined[from + at]! : 0);
+  for (; at < length; at++) sum += query[at]! * joined[from + at]!;
+  return sum;
 }
 
 function sumSquaredDifferences(query: Vector, joined: Vector, from: number): number {

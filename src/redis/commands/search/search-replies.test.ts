@@ -1,9 +1,12 @@
 // The shapes of the replies of FT.SEARCH and FT.INFO, in both protocols.
 
-import { deepEqual } from 'node:assert/strict';
+import { deepEqual, notDeepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SearchFixture, toHash } from '../../../../test/support/search-fixture.ts';
+import { finish } from '../../../parts/datatypes/steps.ts';
+import type { ResultPage } from '../../../parts/search/result-page.ts';
 import { isArray, isNode, type Reply } from '../replies/reply.ts';
+import { RespWriter } from '../replies/resp-writer.ts';
 import { infoReply, searchReply } from './search-replies.ts';
 
 /** Returns what a client decodes: a map is an object in RESP3, and a flat array in RESP2. */
@@ -15,6 +18,10 @@ function decode(reply: Reply, protocol: 2 | 3): unknown {
   return protocol === 3 ? Object.fromEntries(entries) : entries.flat();
 }
 
+function decodeResults(page: ResultPage, protocol: 2 | 3): unknown {
+  return decode(finish(searchReply(page, { protocol, isHttp: false })), protocol);
+}
+
 const cities = new SearchFixture(
   'PREFIX 1 c: STOPWORDS 0 SCHEMA name TEXT NOSTEM SORTABLE n AS size NUMERIC ' +
     'at VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC cosine M 8',
@@ -23,8 +30,8 @@ const cities = new SearchFixture(
 
 test('FT.SEARCH lists keys with their scores, sort keys and fields', () => {
   const page = cities.search('@size:[7 7]', 'WITHSCORES WITHSORTKEYS SORTBY size RETURN 1 name');
-  deepEqual(decode(searchReply(page, 2), 2), [1, 'c:1', '0', '#7', ['name', 'Köln']]);
-  deepEqual(decode(searchReply(page, 3), 3), {
+  deepEqual(decodeResults(page, 2), [1, 'c:1', '0', '#7', ['name', 'Köln']]);
+  deepEqual(decodeResults(page, 3), {
     attributes: [],
     format: 'STRING',
     results: [
@@ -33,7 +40,21 @@ test('FT.SEARCH lists keys with their scores, sort keys and fields', () => {
     total_results: 1,
     warning: [],
   });
-  deepEqual(decode(searchReply(cities.search('*', 'NOCONTENT'), 2), 2), [1, 'c:1']);
+  deepEqual(decodeResults(cities.search('*', 'NOCONTENT'), 2), [1, 'c:1']);
+});
+
+test('a long reply is encoded in steps, to the same bytes as its values', () => {
+  const numbers = new SearchFixture('SCHEMA n NUMERIC');
+  for (let n = 0; n < 600; n++) numbers.put(`k${n}`, toHash({ n }));
+  const page = numbers.search('*', 'WITHSCORES LIMIT 0 600');
+  for (const protocol of [2, 3] as const) {
+    const steps = searchReply(page, { protocol, isHttp: false });
+    ok(!steps.next().done);
+    const encoded = finish(steps);
+    const values = finish(searchReply(page, { protocol, isHttp: true }));
+    notDeepEqual(encoded, values);
+    deepEqual(RespWriter.encode(encoded, protocol), RespWriter.encode(values, protocol));
+  }
 });
 
 test('FT.INFO has the definition at the positions where libraries read it', () => {
@@ -47,6 +68,17 @@ test('FT.INFO has the definition at the positions where libraries read it', () =
       'identifier n attribute size type NUMERIC',
       'identifier at attribute at type VECTOR algorithm HNSW data_type FLOAT32 dim 2 ' +
         'distance_metric COSINE M 8 ef_construction 200',
+    ],
+  );
+  deepEqual(
+    [8, 38, 40, 44, 46, 48].map((at) => flat[at]),
+    [
+      'num_docs',
+      'hash_indexing_failures',
+      'indexing',
+      'gc_stats',
+      'cursor_stats',
+      'stopwords_list',
     ],
   );
   const info = decode(infoReply(cities.index, progress, 3), 3) as Record<string, unknown[]>;

@@ -1,6 +1,7 @@
 // The replies of FT.SEARCH and FT.INFO. Their RESP3 forms differ from RESP2 in more than the types,
 // and libraries read some entries of FT.INFO by position, so the order is that of Redis.
 
+import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import type { ResultPage, Row } from '../../../parts/search/result-page.ts';
 import { formatNumber } from '../../../parts/search/result-values.ts';
@@ -9,8 +10,12 @@ import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import type { SearchRequest } from '../../../parts/search/search-request.ts';
 import { DEFAULT_STOP_WORDS } from '../../../parts/search/words.ts';
 import { map, type Reply, simple } from '../replies/reply.ts';
+import { RespWriter } from '../replies/resp-writer.ts';
 
 const MEBIBYTE = 1024 * 1024;
+/** Encoding this many results takes about a millisecond. */
+const STEP_ROWS = 256;
+const LINE_FEED = 0x0a;
 const FLAG_ORDER: readonly Flag[] = [
   'CASESENSITIVE',
   'SORTABLE',
@@ -27,7 +32,27 @@ const HNSW_DEFAULTS = [
   ['EF_CONSTRUCTION', '200'],
 ] as const;
 
+/** Figures of structures that only Redis has. node-redis 4 needs them in their places. */
+const UNUSED_FIGURES = [
+  'total_inverted_index_blocks',
+  'offset_vectors_sz_mb',
+  'doc_table_size_mb',
+  'sortable_values_size_mb',
+  'key_table_size_mb',
+  'records_per_doc_avg',
+  'bytes_per_record_avg',
+  'offsets_per_term_avg',
+  'offset_bits_per_record_avg',
+];
+const UNUSED_GC_FIGURES = ['bytes_collected', 'total_ms_run', 'total_cycles'];
+const UNUSED_CURSOR_FIGURES = ['global_idle', 'global_total', 'index_capacity', 'index_total'];
+
 type Entry = readonly [string, Reply];
+
+interface Recipient {
+  readonly protocol: 2 | 3;
+  readonly isHttp: boolean;
+}
 
 export interface IndexProgress {
   /** The number of documents that have not expired. */
@@ -49,14 +74,38 @@ function toMap(entries: readonly Entry[]): Reply {
   return map(entries.map(([name, value]) => [simple(name), value]));
 }
 
-export function searchReply(page: ResultPage, protocol: 2 | 3): Reply {
+function toZeros(names: readonly string[]): Entry[] {
+  return names.map((name) => [name, 0]);
+}
+
+/** A long reply is encoded step by step, unless the HTTP API needs its values. */
+export function* searchReply(page: ResultPage, { protocol, isHttp }: Recipient): Steps<Reply> {
   const { request, total } = page;
-  const rows = page.listRows().map((row) => describeRow(request, row));
-  if (protocol === 2) return [total, ...rows.flatMap((row) => row.map(([, value]) => value))];
+  const rows = page.listRows();
+  const isEncoded = rows.length > STEP_ROWS && !isHttp;
+  const items: Reply[] = protocol === 2 ? [total] : [];
+  const parts: Uint8Array[] = [];
+  let encodedCount = 0;
+  for (let start = 0; start < rows.length; start += STEP_ROWS) {
+    if (start > 0) yield;
+    for (const row of rows.slice(start, start + STEP_ROWS)) {
+      const entries = describeRow(request, row);
+      if (protocol === 3) items.push(toMap([...entries, ['values', []]]));
+      else items.push(...entries.map(([, value]) => value));
+    }
+    if (!isEncoded) continue;
+    encodedCount += items.length;
+    const bytes = RespWriter.encode(items.splice(0), protocol);
+    parts.push(bytes.subarray(bytes.indexOf(LINE_FEED) + 1));
+  }
+  const results: Reply = isEncoded
+    ? { kind: 'encoded', resp2: [Buffer.from(`*${encodedCount}\r\n`), ...parts], resp3: [] }
+    : items;
+  if (protocol === 2) return results;
   return toMap([
     ['attributes', []],
     ['format', simple('STRING')],
-    ['results', rows.map((row) => toMap([...row, ['values', []]]))],
+    ['results', results],
     ['total_results', total],
     ['warning', []],
   ]);
@@ -93,10 +142,12 @@ export function infoReply(index: SearchIndex, progress: IndexProgress, protocol:
     ['num_records', index.postingCount],
     ['inverted_sz_mb', toDouble((index.memoryBytes - index.vectorBytes) / MEBIBYTE)],
     ['vector_index_sz_mb', toDouble(index.vectorBytes / MEBIBYTE)],
-    ['total_index_memory_sz_mb', toDouble(index.memoryBytes / MEBIBYTE)],
+    ...toZeros(UNUSED_FIGURES),
     ['hash_indexing_failures', failures.count],
     ['indexing', Number(progress.isIndexing)],
     ['percent_indexed', toDouble(progress.percentIndexed)],
+    ['gc_stats', toMap(toZeros(UNUSED_GC_FIGURES))],
+    ['cursor_stats', toMap(toZeros(UNUSED_CURSOR_FIGURES))],
   ];
   if (definition.stopWords !== DEFAULT_STOP_WORDS) {
     entries.push(['stopwords_list', [...definition.stopWords].map(toBytes)]);
@@ -106,7 +157,8 @@ export function infoReply(index: SearchIndex, progress: IndexProgress, protocol:
     ['last indexing error', toBytes(failures.lastReason)],
     ['last indexing error key', toBytes(failures.lastKey)],
   ]);
-  return toMap([...entries, ['Index Errors', errors]]);
+  const memory = toDouble(index.memoryBytes / MEBIBYTE);
+  return toMap([...entries, ['total_index_memory_sz_mb', memory], ['Index Errors', errors]]);
 }
 
 function describeDefinition(definition: IndexDefinition): Reply {

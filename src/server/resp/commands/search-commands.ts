@@ -242,7 +242,7 @@ async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply>
   const page = await search.run(steps, checkActive);
   for (;;) {
     const keys = page.wantedKeys(FETCHED_KEYS_MAX);
-    if (keys.length === 0) return searchReply(page, session.protocol);
+    if (keys.length === 0) return search.run(searchReply(page, session), checkActive);
     await opened.readDocuments(keys, (key, source) => search.run(page.accept(key, source)));
     if (session.isClosed) throw CLIENT_GONE;
   }
