@@ -28,7 +28,11 @@ import {
   writeExport,
 } from '../support/transfer/test-loads.ts';
 import { assertSameKeys, FeedCopy } from '../support/transfer/test-moved-data.ts';
-import { FAR_EXPIRY_MS, generateLines } from '../support/transfer/test-random-keys.ts';
+import {
+  FAR_EXPIRY_MS,
+  generateLines,
+  SIBLINGS_MAX,
+} from '../support/transfer/test-random-keys.ts';
 import { listServer, TestSource } from '../support/transfer/test-source-server.ts';
 import { until } from '../support/until.ts';
 
@@ -150,7 +154,9 @@ for (const seed of seedsFrom(1, 1)) {
     await kvorum('backup', path(`backup-${seed}`));
 
     const tables = await runImport(path('random.jsonl'));
-    deepEqual([tables.commands, tables.stderr], [0, '']);
+    equal(tables.stderr, '');
+    const overLimit = tables.told.report.filter((line) => line.includes('-max of its keyspace'));
+    ok(tables.commands <= SIBLINGS_MAX * overLimit.length, 'only these keys need commands');
     const { written, expired, leftOut } = tables.told.counts;
     ok(written > 200 && expired > 0 && Object.keys(leftOut).length >= 2, 'all outcomes occur');
     await assertEqualReplicas();

@@ -13,6 +13,7 @@ import { formatEntryLine } from '../../../src/server/export-format/entry-lines.t
 
 /** All expiries that have not passed are at least this late. */
 export const FAR_EXPIRY_MS = 4e12;
+export const SIBLINGS_MAX = 5;
 const PAST_MS = 1.5e12;
 
 const EXPIRY = fc.oneof(
@@ -33,7 +34,7 @@ const STRINGS = fc.oneof(
   { weight: 4, arbitrary: fc.tuple(fc.record({ value: BYTES, expiresAt: EXPIRY })) },
   fc.uniqueArray(fc.record({ value: BYTES, expiresAt: EXPIRY }), {
     minLength: 2,
-    maxLength: 5,
+    maxLength: SIBLINGS_MAX,
     selector: ({ value }) => value.toString('latin1'),
   }),
 );
