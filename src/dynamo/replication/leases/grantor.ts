@@ -14,6 +14,11 @@ import type { GroupLease } from '../replica/leases/group-lease.ts';
 
 /** After a holder has delayed a write for long, the group gets no lease for this time. */
 const LATE_HOLDER_PAUSE_MS = 2_000;
+/**
+ * A node does not ask for this time after a member has reported as many reads. So with clients on
+ * all nodes, only one node keeps asking.
+ */
+const RIVAL_PAUSE_MS = 750;
 
 export class Grantor {
   readonly #context: ReplicationContext;
@@ -28,7 +33,11 @@ export class Grantor {
     const { grant, held } = group;
     const nowMs = clock.monotonicMs();
     const own = { reads: group.reads.measure(nowMs), puts: group.puts.measure(nowMs) };
-    if (!deservesLease(reads, own, isRenewal)) return decided(false);
+    if (!deservesLease(reads, own, isRenewal)) {
+      const wouldBeRefused = !deservesLease(own.reads, { reads, puts: 0 }, false);
+      if (wouldBeRefused) group.asksFromMs = nowMs + RIVAL_PAUSE_MS;
+      return decided(false);
+    }
     if (isRenewal) return decided(grant?.holder === sender && grant.id === id && grant.tryRenew());
     const isFree = grant === undefined && held === undefined;
     if (!isFree || nowMs < group.grantsFromMs || view.isSlow(sender)) return decided(false);

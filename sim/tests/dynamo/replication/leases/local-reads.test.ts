@@ -69,7 +69,10 @@ test('a majority confirms keys that have expired or expire soon', async () => {
 test('the lease follows the clients, and spread clients get none', async () => {
   const s = await LeaseScenario.start();
   const stops = s.cluster.names.map((name) => s.keepReading(name));
-  await s.world.runFor(2_000);
+  await s.world.runFor(1_000);
+  const sent = await s.record(() => s.world.runFor(3_000));
+  const requestCount = sent.filter(({ kind }) => kind === 'request-lease').length;
+  ok(requestCount > 0 && requestCount <= 20, `${requestCount} requests`);
   deepEqual(
     s.cluster.names.map((name) => s.countersOf(name).acquired),
     [0, 0, 0],
