@@ -1,7 +1,8 @@
 // A simulation run for the replicated log. Redis clients run the workloads of serial-workload.ts
 // and sequence-workload.ts in an eventual and a linearizable keyspace, under the faults of a random
 // profile, membership changes included. The final values are read while one node is down, so the
-// remaining majority must have every acknowledged change and must serve it.
+// remaining majority must have every acknowledged change and must serve it. The runs for reads
+// without the leader and for read leases have the same phases, and other workloads.
 
 import { crc32 } from 'node:zlib';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';

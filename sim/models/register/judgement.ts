@@ -6,6 +6,7 @@
 //   no write is lost              A read of that value can end the history.
 //
 // An exception never exempts a run. It weakens the first check for the commands that it names.
+// Before these checks comes that of the holders of leases (lease-oracle.ts).
 
 import { findAnomaly, type KeyOperation } from '../../../test/support/key-races/key-history.ts';
 
