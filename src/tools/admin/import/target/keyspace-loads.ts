@@ -43,12 +43,14 @@ export class KeyspaceLoads {
    * force the import to use commands.
    */
   beginEarly(keyspace: string): void {
-    const endIfUseless = async (attempt: Attempt) => {
+    const review = async (attempt: Attempt) => {
+      // The cluster may be ready for a load by the time the source has been read.
+      if (!(attempt instanceof TableLoad)) this.#attempts.delete(keyspace);
       // A running load suspends the purges and the anti-entropy of its keyspace.
-      if (attempt instanceof TableLoad && attempt.fromSlot === SLOT_COUNT) await attempt.end();
+      else if (attempt.fromSlot === SLOT_COUNT) await attempt.end();
     };
     // A failure is reported when the load is awaited.
-    this.#attempt(keyspace).then(endIfUseless, () => undefined);
+    this.#attempt(keyspace).then(review, () => undefined);
   }
 
   /**
