@@ -3,8 +3,14 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../src/cluster/node/node.ts';
-import { BALLAST_BYTES, BALLAST_NAME } from '../../../../src/parts/storage/files/ballast.ts';
+import {
+  BALLAST_BYTES,
+  BALLAST_NAME,
+  Ballast,
+} from '../../../../src/parts/storage/files/ballast.ts';
+import { SpaceWatch } from '../../../../src/parts/storage/space-watch.ts';
 import { type DataKind, DiskScenario, STORAGE } from '../../../scenarios/test-disk-scenario.ts';
+import { SimWorld } from '../../../world/sim-host.ts';
 
 async function fillAtOnce(kind: DataKind, liveShare: number): Promise<DiskScenario> {
   const storage = { ...STORAGE, ballastBytes: BALLAST_BYTES };
@@ -40,6 +46,31 @@ for (const kind of ['small values', 'collections'] as const) {
     deepEqual(await scenario.findWrongKeys(), []);
   });
 }
+
+test('under a quota, which the free space does not show, the ballast stays away', async (t) => {
+  const world = new SimWorld(1);
+  const { directory } = world.node('n1');
+  const host = world.node('n1').boot();
+  t.mock.method(host.disk, 'space', async () => ({ freeBytes: 2 ** 30, totalBytes: 2 ** 30 }));
+  const creations = t.mock.method(host.disk, 'create').mock;
+  const space = new SpaceWatch(host, undefined);
+  const ballast = new Ballast(host, space, BALLAST_BYTES);
+  await world.settle(space.start());
+  await world.runFor(1_000);
+  deepEqual(directory.names(), [BALLAST_NAME]);
+
+  directory.setCapacity(BALLAST_BYTES / 2);
+  await world.settle(ballast.makeRoom() as Promise<void>);
+  await world.runFor(50_000);
+  equal(creations.callCount(), 1);
+  await world.runFor(50_000);
+  equal(creations.callCount(), 2);
+  deepEqual(directory.names(), []);
+
+  directory.setCapacity(undefined);
+  await world.runFor(50_000);
+  deepEqual(directory.names(), [BALLAST_NAME]);
+});
 
 test('a new node cures the disks, even after a restart of a full node', async () => {
   const scenario = await fillAtOnce('small values', 0.3);

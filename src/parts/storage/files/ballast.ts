@@ -8,7 +8,7 @@ import { messageOf } from '../../../base/errors.ts';
 import type { Host } from '../../../base/host/host.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
 import type { SpaceWatch } from '../space-watch.ts';
-import { encodeFramed, replaceWhole } from './whole-file.ts';
+import { encodeFramed, replaceWhole, temporaryNameOf } from './whole-file.ts';
 
 export const BALLAST_NAME = 'disk-ballast';
 /** The file is never read, but its magic tells it from a file that no node has written. */
@@ -17,8 +17,10 @@ const FRAME = { name: BALLAST_NAME, magic: 'KVBL', format: 1 };
 export const BALLAST_BYTES = 1024 * 1024;
 /** The part of the reserve that not even deletes may use, so no client takes the released space. */
 const RESERVE_SHARE_MAX = 1 / 2;
+/** The pause after a disk has refused a write although it reports room, as under a quota. */
+const RETRY_MS = 60_000;
 
-type BallastHost = Pick<Host, 'disk' | 'log' | 'random'>;
+type BallastHost = Pick<Host, 'clock' | 'disk' | 'log' | 'random'>;
 
 export class Ballast {
   readonly #host: BallastHost;
@@ -27,6 +29,8 @@ export class Ballast {
   readonly #operations = new SerialQueue();
   /** Undefined until the directory has been listed. */
   #exists: boolean | undefined;
+  /** The monotonic time before which the file is not created. */
+  #pausedUntilMs = Number.NEGATIVE_INFINITY;
   #isStopped = false;
 
   /** There is no ballast if `bytesMax` is 0. */
@@ -45,7 +49,10 @@ export class Ballast {
   makeRoom(): Promise<void> | undefined {
     if (this.#bytes === 0 || this.#exists === false || this.#isStopped) return undefined;
     // The check comes first, so that further writes are refused before they take the space.
-    return this.#space.check().then(() => this.#release());
+    return this.#space.check().then(() => {
+      if (this.#hasRoom) this.#pause();
+      return this.#release();
+    });
   }
 
   async stop(): Promise<void> {
@@ -58,11 +65,19 @@ export class Ballast {
     return Math.floor(Math.min(this.#bytesMax, RESERVE_SHARE_MAX * reservedBytes));
   }
 
+  get #hasRoom(): boolean {
+    return this.#space.hasRoomFor(2 * this.#bytes);
+  }
+
+  #pause(): void {
+    this.#pausedUntilMs = this.#host.clock.monotonicMs() + RETRY_MS;
+  }
+
   #follow(): void {
     const freeBytes = this.#space.stats.disk?.freeBytes;
     if (this.#bytes === 0 || freeBytes === undefined || this.#isStopped) return;
     if (this.#exists !== false && freeBytes < this.#bytes) void this.#release();
-    else if (!this.#exists && this.#space.hasRoomFor(2 * this.#bytes)) void this.#create();
+    else if (!this.#exists && this.#hasRoom) void this.#create();
   }
 
   #release(): Promise<void> {
@@ -75,9 +90,9 @@ export class Ballast {
   }
 
   #create(): Promise<void> {
-    const { disk, random } = this.#host;
+    const { clock, disk, random } = this.#host;
     return this.#attempt(async () => {
-      if (this.#exists) return;
+      if (this.#exists || clock.monotonicMs() < this.#pausedUntilMs) return;
       // A file system that compresses would not allocate zeros.
       const content = encodeFramed(FRAME, (writer) => writer.raw(random.bytes(this.#bytes)));
       await replaceWhole(disk, BALLAST_NAME, content);
@@ -95,6 +110,9 @@ export class Ballast {
       } catch (error) {
         log.warn('ballast-not-changed', { why: messageOf(error) });
         this.#exists = false;
+        this.#pause();
+        // A part of the file would take space for good. Usually there is none, or it cannot go.
+        await Promise.allSettled([disk.remove(temporaryNameOf(BALLAST_NAME))]);
       }
     });
   }
