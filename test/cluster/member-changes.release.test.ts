@@ -114,10 +114,10 @@ test('a node is added, and another one removed', async (t) => {
     await until('n4 has its slots', async () => (await owners()) === 'n1 n2 n3 n4', LONG_WAIT);
     equal((await kvorum('plan', '--remove', 'n2', '--yes')).code, 0);
     await until('slots of n2 move', async () => (await report()).moves !== undefined);
-    const back = await kvorum('plan', '--cancel');
+    const back = await kvorum('plan', '--cancel', '--wait');
     equal(back.code, 0);
-    match(back.stdout, /^the slot migration is being reverted/);
-    await until('n2 stays', async () => (await owners()) === 'n1 n2 n3 n4', LONG_WAIT);
+    match(back.stdout, /^the slot migration has been reverted/);
+    equal(await owners(), 'n1 n2 n3 n4');
     const { code, stdout, stderr } = await kvorum('plan', '--remove', 'n3', '--yes');
     equal(code, 0, stderr);
     match(stdout, /^\d+ slots move/);

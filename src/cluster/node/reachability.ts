@@ -19,13 +19,23 @@ const REFERRALS_MAX = 3;
 
 const STALLED: Outage = { state: 'unreachable', cause: 'mtu', why: 'large packets are lost' };
 
+/**
+ * Whether the member has handed over all its slots, but cannot finish leaving because it does not
+ * respond. That is the state of a dead joiner after a cancellation. Nothing moves on its account.
+ */
+export function isDrainedAndDown(map: ClusterMap, member: MemberIndex): boolean {
+  if (map.members[member]?.membership !== 'leaving' || map.isAlive(member)) return false;
+  return !map.topology.slotHolders.includes(member);
+}
+
 /** Whether this node reaches at most half of the machines, including its own. */
 export function isInMinority(map: ClusterMap): boolean {
   const countMachines = (members: readonly MemberIndex[]) => {
     return new Set(members.map((member) => machineOf(map.nameOf(member)))).size;
   };
   const reached = map.present.filter((member) => map.isAlive(member));
-  return 2 * countMachines(reached) <= countMachines(map.present);
+  const expected = map.present.filter((member) => !isDrainedAndDown(map, member));
+  return 2 * countMachines(reached) <= countMachines(expected);
 }
 
 /** Returns what is known about a member that does not respond; undefined for any other member. */
@@ -52,7 +62,9 @@ export function findMissingMembers(map: ClusterMap): HealthCondition[] {
   const self = map.nameOf(map.self);
   const missing = map.present.flatMap((member) => {
     const outage = findOutage(map, member);
-    return outage === undefined ? [] : { ...(map.members[member] as ClusterMember), outage };
+    if (outage === undefined) return [];
+    const isDrained = isDrainedAndDown(map, member);
+    return { ...(map.members[member] as ClusterMember), outage, isDrained };
   });
   // The first process of a machine stands for the other processes.
   const names = new Set(missing.map(({ name }) => name));
@@ -62,7 +74,7 @@ export function findMissingMembers(map: ClusterMap): HealthCondition[] {
   const isCutOff = isInMinority(map);
   // A stalled link is a condition of both its ends (conditions/broken-links.ts).
   const silent = listed.filter(({ outage }) => outage !== STALLED);
-  const conditions = silent.map(({ name, peerAddress, outage }): HealthCondition => {
+  const conditions = silent.map(({ name, peerAddress, outage, isDrained }): HealthCondition => {
     const problem = `${self} cannot reach ${name} at ${peerAddress}, because ${outage.why}`;
     const fix = LINK_FIXES[outage.cause];
     if (isCutOff || outage.state === 'unreachable') {
@@ -72,16 +84,17 @@ export function findMissingMembers(map: ClusterMap): HealthCondition[] {
       kind: 'down',
       name,
       problem: `${name} is down; ${problem}`,
-      advice: advise(name, fix),
+      advice: advise({ name, isDrained }, fix),
     };
   });
   return isCutOff ? [describeMinority(self, listed), ...conditions] : conditions;
 }
 
 /** Returns the advice for a missing member. Use it only on a node that reaches a majority. */
-function advise(name: string, fix: string): string {
+function advise({ name, isDrained }: { name: string; isDrained: boolean }, fix: string): string {
   const machine = machineOf(name);
   if (name !== machine) return `wait until ${machine} has restarted this process, and read its log`;
+  if (isDrained) return `start it so that it finishes leaving, or run kvorum leave ${name} --lost`;
   return `${fix}; if its machine is lost, start another node with --join and --replace ${name}`;
 }
 

@@ -129,6 +129,40 @@ for (const { name, stage, kind } of DOWN_CASES) {
   });
 }
 
+test('a cancelled joiner that stays down holds up no hint, restart or further change', async () => {
+  const change = CHANGES['a join'];
+  const scenario = await beginChange(change, ARRIVED);
+  const { cluster, world } = scenario;
+  const countHints = () => {
+    const pending = cluster.running().flatMap((node) => [...node.metrics().hintsPending.values()]);
+    return pending.reduce((sum, { count }) => sum + count, 0);
+  };
+  cluster.crash('n4');
+  await scenario.change(CHANGED_KEYS);
+  await cancel(scenario, change);
+  ok(countHints() > 0);
+  await serveWhileMoving(scenario);
+  await world.pollUntil(() => countHints() === 0, 20_000);
+
+  for (const name of ['n2', 'n3']) {
+    const { members } = scenario.node('n1');
+    await world.pollUntil(() => members.adviceToStop(name).isSafe, 20_000);
+    await world.settle(cluster.stop(name));
+    await scenario.change(CHANGED_KEYS);
+    equal(members.isInMinority, false);
+    await world.settle(cluster.start(name));
+  }
+  ok(await world.settle(cluster.join('n5')));
+  await scenario.untilMoving();
+  await serveWhileMoving(scenario);
+  equal(scenario.isMoving, false);
+  equal(membershipOf(scenario, 'n4'), 'leaving');
+
+  await world.settle(cluster.start('n4'));
+  await world.pollUntil(() => membershipOf(scenario, 'n4') === 'gone', 20_000);
+  deepEqual(await scenario.findWrongKeys(), []);
+});
+
 test('a cancelled joiner that never returns can be declared lost', async () => {
   const change = CHANGES['a join'];
   const scenario = await beginChange(change, ARRIVED);

@@ -100,10 +100,12 @@ export class HintDelivery {
     return member !== undefined && view.isAlive(member);
   }
 
+  /** Whether the target has left the cluster, or has given up all its slots while it was down. */
   #hasLeft(target: number): boolean {
     const { view } = this.#context;
     const member = view.memberNumbered(target);
-    return member === undefined || !view.isPresent(member);
+    if (member === undefined || !view.isPresent(member)) return true;
+    return view.keyspaces.every((keyspace) => view.heldBy(keyspace, member).size === 0);
   }
 
   #isReachable(member: MemberIndex): boolean {

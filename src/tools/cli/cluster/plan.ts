@@ -10,20 +10,19 @@ import type {
   MemberReport,
   TopologyReport,
 } from '../../../cluster/node/control/members/member-changes.ts';
-import {
-  fetchJson,
-  type HttpFlags,
-  memberPath,
-  queryOf,
-  sendJson,
-} from '../../admin/http-request.ts';
+import { fetchJson, memberPath, queryOf, sendJson } from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
 import { formatDisks } from './disk-table.ts';
 import { setPartition } from './keyspace-partition.ts';
 import { formatDurationMs } from './migration-format.ts';
-import { CHANGE_TIMEOUT } from './migration-wait.ts';
+import {
+  addWaitOptions,
+  CHANGE_TIMEOUT,
+  type WaitFlags,
+  waitForMigration,
+} from './migration-wait.ts';
 import { formatPlannedPartitions, formatUseOfNewNode } from './partition-format.ts';
 
 const HELP = `
@@ -53,7 +52,7 @@ KVORUM_URL is the default for --url.`;
 
 const NOTHING_TO_CONVERT = 'The slots are in copysets already.';
 
-interface PlanFlags extends HttpFlags {
+interface PlanFlags extends WaitFlags {
   readonly add?: string;
   readonly replace?: string;
   readonly remove?: string;
@@ -83,10 +82,15 @@ export function definePlan(command: Command): void {
     .option('--host <name>', 'physical server of the --add node')
     .option('--yes', 'apply the change, unless it is --add')
     .option('--force', 'with --yes: proceed even if keys lose replicas, or disks lack room')
-    .option('--cancel', 'revert the slot migration in progress')
+    .option('--cancel', 'revert the slot migration in progress');
+  addWaitOptions(command, 'with --cancel: wait until the slots are back, showing progress')
     .addHelpText('after', HELP)
     .action(async (flags: PlanFlags) => {
       if (flags.cancel) return await cancel(flags);
+      if (flags.wait) {
+        const fix = 'Leave it out, and follow the change with kvorum status.';
+        throw badOption('plan waits only together with --cancel', fix);
+      }
       const old = await memberToReplace(flags);
       const change = parseChange(flags, old);
       const preview = await sendJson<ChangePreview>(flags, 'POST', '/v1/plan', change);
@@ -108,12 +112,13 @@ async function cancel(flags: PlanFlags): Promise<void> {
   if ([add, remove, capacity, gather, spread, copysets].some((change) => change !== undefined)) {
     throw badOption('--cancel cannot be combined with a new change', 'Use it alone.');
   }
-  const topology = await sendJson(flags, 'DELETE', '/v1/plan');
+  let topology = await sendJson<TopologyReport>(flags, 'DELETE', '/v1/plan');
+  if (flags.wait) topology = await waitForMigration(flags, topology, ({ moves }) => !moves);
+  const outcome = flags.wait
+    ? 'the slot migration has been reverted'
+    : 'the slot migration is being reverted: kvorum status shows the progress';
   if (flags.json) printJson(topology);
-  else
-    printData(
-      adaptCommands('the slot migration is being reverted: kvorum status shows the progress\n'),
-    );
+  else printData(`${adaptCommands(outcome)}\n`);
 }
 
 /** Returns the member to be replaced, whose location the new node should inherit. */

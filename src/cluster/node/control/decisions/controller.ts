@@ -50,6 +50,7 @@ import {
 } from '../../../topology/steps.ts';
 import {
   type AgreedTopology,
+  type ClusterMember,
   isAwaited,
   isPresent,
   toleratesMissingReplicas,
@@ -57,6 +58,7 @@ import {
 } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
+import { isDrainedAndDown } from '../../reachability.ts';
 import { findSlotsWithoutFullMember, withDiskSpace } from './space-progress.ts';
 import type { TopologyLearner } from './topology-learner.ts';
 
@@ -173,7 +175,9 @@ export class Controller {
     const { epoch, topology } = map;
     if (epoch !== this.#followed.epoch) this.#followed = { epoch, sinceMs: clock.monotonicMs() };
     const hasChoices = findConfiguredChoices(topology, 0).length > 0;
-    if (hasWork(topology) || hasChoices || this.#isVoteMissing()) this.#schedulePoll();
+    // A leaving member that is down may return at any time.
+    const isPending = hasSlotsToMove(topology) || topology.members.some(isLeaving);
+    if (isPending || hasChoices || this.#isVoteMissing()) this.#schedulePoll();
   }
 
   /** Requests that the cluster restores the vote of this node, whose acceptor has a new disk id. */
@@ -331,7 +335,9 @@ export class Controller {
 
   /** Whether a membership change or a slot migration is in progress. */
   get hasWork(): boolean {
-    return hasWork(this.#dependencies.map.topology);
+    const { map } = this.#dependencies;
+    if (hasSlotsToMove(map.topology)) return true;
+    return map.members.some((member, index) => isLeaving(member) && !isDrainedAndDown(map, index));
   }
 
   get isController(): boolean {
@@ -584,11 +590,13 @@ function isPartlyGrown({ members, slotHolders, wanted = 0 }: PlacedTopology): bo
   return holders.length < present.length && present.length < expected;
 }
 
-/** Whether a member is leaving, or slots are migrating or have to. */
-function hasWork(topology: PlacedTopology): boolean {
-  const { configured, members, placement } = topology;
-  const isLeaving = members.some(({ membership }) => membership === 'leaving');
-  return isLeaving || placement.moving !== undefined || needsPlan(topology, configured);
+/** Whether slots are migrating or have to. */
+function hasSlotsToMove(topology: PlacedTopology): boolean {
+  return topology.placement.moving !== undefined || needsPlan(topology, topology.configured);
+}
+
+function isLeaving({ membership }: ClusterMember): boolean {
+  return membership === 'leaving';
 }
 
 export type Outcome =

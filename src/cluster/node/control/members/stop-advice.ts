@@ -11,6 +11,7 @@ import { memberHealth } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { brokenLinksOf } from '../../conditions/broken-links.ts';
 import { describeReported, findReported } from '../../conditions/reported-conditions.ts';
+import { isDrainedAndDown } from '../../reachability.ts';
 import { servedRequests } from '../../served-requests.ts';
 
 export interface StopAdvice {
@@ -50,7 +51,7 @@ function reasonToStay(
   leavers: readonly MemberIndex[],
   { backlogs, isMoving, reserved: holders }: StopCircumstances,
 ): string | undefined {
-  const { present } = map;
+  const present = map.present.filter((member) => !isDrainedAndDown(map, member));
   const reserved = new Set([...holders].flatMap((member) => map.processesOf(member)));
   const others = present.filter((member) => !leavers.includes(member));
   const running = others.filter((member) => memberHealth(map, member).state === 'alive');

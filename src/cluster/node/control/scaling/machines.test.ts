@@ -42,3 +42,11 @@ test('a machine stops only after all its processes have left', () => {
   deepEqual(targetWith('leaving'), { nodes: 2, present: ['n1', 'n2'], gone: [], lost: [] });
   deepEqual(targetWith('gone'), { nodes: 1, present: ['n1'], gone: ['n2'], lost: [] });
 });
+
+test('a dead node that has no slots left does not stand in for a wanted node', () => {
+  const dead = { ...member('n3', 'leaving'), isDrainedAndDown: true };
+  const members = [member('n1'), member('n2'), dead];
+  const present = ['n1', 'n2', 'n3'];
+  deepEqual(machineTarget(members, 2), { nodes: 3, present, gone: [], lost: [] });
+  deepEqual(machineTarget(members, 3), { nodes: 4, present, gone: [], lost: [] });
+});

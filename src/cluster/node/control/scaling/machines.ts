@@ -50,6 +50,8 @@ export interface MachineTarget {
 interface MemberOfTopology {
   readonly name: string;
   readonly state: 'in' | 'leaving' | 'gone' | 'lost';
+  /** Whether it has no slots and cannot finish leaving, so that it is none of the wanted nodes. */
+  readonly isDrainedAndDown?: boolean;
 }
 
 /**
@@ -63,6 +65,8 @@ export function machineTarget(members: readonly MemberOfTopology[], wanted: numb
   const present = namesOf(members.filter(isPresent));
   const former = members.filter((each) => isFirstProcess(each) && !present.includes(each.name));
   const lost = namesOf(former.filter(({ state }) => state === 'lost'));
-  if (wanted > present.length) return { nodes: wanted, present, gone: [], lost };
+  const counted = namesOf(members.filter((each) => isPresent(each) && !each.isDrainedAndDown));
+  const missing = wanted - counted.length;
+  if (missing > 0) return { nodes: present.length + missing, present, gone: [], lost };
   return { nodes: present.length, present, gone: namesOf(former), lost };
 }

@@ -17,6 +17,7 @@ import { withSurplusMemberLeaving, withWantedNodeCount } from '../../../topology
 import type { ClusterMember } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { HealthCondition } from '../../conditions/condition.ts';
+import { isDrainedAndDown } from '../../reachability.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { withNextPlan } from '../members/change-preview.ts';
 import { refuseCopyLoss } from '../members/copy-guard.ts';
@@ -164,7 +165,9 @@ export class Scaler {
     this.#announce(decision);
     if (options.machines === undefined) return;
     if (decision.isCalm && staying.length > decision.wanted) await this.#removeOneMember(staying);
-    const described = members.map(({ name, membership: state = 'in' }) => ({ name, state }));
+    const described = members.map(({ name, membership: state = 'in' }, index) => {
+      return { name, state, isDrainedAndDown: isDrainedAndDown(map, index) };
+    });
     const target = machineTarget(described, decision.wanted);
     options.machines.reconcile(target, () => controller.isCurrentWithMajority());
   }
