@@ -7,13 +7,20 @@
 // A member fails permanently only when the disk-loss guard allows its disk to be destroyed. Half of
 // these machines hang instead of crashing and resume later, when all other nodes must ignore them.
 //
+// Some plans are cancelled when their slots have switched, just after a member has crashed or been
+// cut off. It is marked as down at once, because the controller would wait for most of a run.
+//
 // Oracle O15 (left behind) checks that a member that has left keeps no copies.
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
 import { needsPlan } from '../../src/cluster/topology/partitions.ts';
-import { withCancelledMigration, withChangedMember } from '../../src/cluster/topology/steps.ts';
-import type { AgreedTopology } from '../../src/cluster/topology/topology.ts';
+import {
+  withCancelledMigration,
+  withChangedMember,
+  withDownMembers,
+} from '../../src/cluster/topology/steps.ts';
+import { type AgreedTopology, SWITCHING } from '../../src/cluster/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
 import { restart } from '../runs/recovery.ts';
@@ -31,6 +38,8 @@ export interface MoveCounts {
   lost: number;
   resized: number;
   cancelled: number;
+  /** Cancellations that have ended while a member was marked as down. */
+  cancelledWithout: number;
   repartitioned: number;
   recopied: number;
   created: number;
@@ -62,6 +71,12 @@ const MEMBERS_MAX = 6;
 /** Maximum time for the remaining migrations to finish after the faults have ended. */
 const SETTLE_MS_MAX = 240_000;
 const STEP_MS = 500;
+/** The share of the runs in which members fail before cancellations. */
+const OUTAGES_CHANCE = 0.3;
+/** A member that fails before a cancellation returns when that has ended, or after this time. */
+const OUTAGE_MS_MAX = 20_000;
+/** Interval at which the stages of a migration are checked. */
+const WATCH_MS = 50;
 /**
  * The key in the map of pending changes for a plan cancellation, which concerns no single member.
  */
@@ -72,11 +87,12 @@ type Change = (topology: AgreedTopology) => AgreedTopology;
 export class Moves {
   readonly counts: MoveCounts = {
     ...{ joined: 0, replaced: 0, left: 0, lost: 0, resized: 0, cancelled: 0, repartitioned: 0 },
-    ...{ recopied: 0, created: 0, dropped: 0 },
+    ...{ cancelledWithout: 0, recopied: 0, created: 0, dropped: 0 },
   };
   readonly keyspaces: KeyspaceChurn;
   readonly #dependencies: MoveDependencies;
   readonly #random: SimRandom;
+  readonly #outageRandom: SimRandom;
   readonly #membersMax: number;
   /** Maps the name of every past or current member to its data center. */
   readonly #dataCenterByName: Map<string, string | undefined>;
@@ -91,6 +107,7 @@ export class Moves {
   constructor(parts: MoveDependencies) {
     this.#dependencies = parts;
     this.#random = parts.world.random.fork('moves');
+    this.#outageRandom = this.#random.fork('outages');
     const { cluster, dataCenters } = parts;
     const size = cluster.names.length;
     this.#membersMax = size > MEMBERS_MAX ? size + 1 : MEMBERS_MAX;
@@ -104,11 +121,16 @@ export class Moves {
   }
 
   start(): void {
+    this.#scheduleChange();
+    if (this.#outageRandom.chance(OUTAGES_CHANCE)) void this.#cancelSwitchedPlans();
+  }
+
+  #scheduleChange(): void {
     this.#dependencies.world.after(this.#random.exponential(CHANGE_MS), 'membership change', () => {
       if (this.#isSettled) return;
       this.#dismissDepartedMembers();
       if (!this.#isFinished) this.#startRandomChange();
-      this.start();
+      this.#scheduleChange();
     });
   }
 
@@ -271,15 +293,56 @@ export class Moves {
   }
 
   #cancel(): void {
+    this.#begin(PLAN, async () => {
+      await this.#requestCancellation();
+    });
+  }
+
+  /** Resolves with whether the cancellation was decided. */
+  async #requestCancellation(): Promise<boolean> {
     const change: Change = (topology) => {
       const next = withCancelledMigration(topology);
       if (!this.#hasEnoughMembers(next)) throw tooFew();
       return next;
     };
-    this.#begin(PLAN, async () => {
-      const outcome = await this.#requestFromAnyNode((asked) => asked.changeTopology(change));
-      if (outcome?.kind === 'decided') this.counts.cancelled += 1;
-    });
+    const outcome = await this.#requestFromAnyNode((asked) => asked.changeTopology(change));
+    if (outcome?.kind === 'decided') this.counts.cancelled += 1;
+    return outcome?.kind === 'decided';
+  }
+
+  async #cancelSwitchedPlans(): Promise<void> {
+    const { cluster, world } = this.#dependencies;
+    while (!this.#isFinished) {
+      const { moving } = cluster.topology.placement;
+      if (moving?.isOriginal && moving.stages.some((stage) => stage >= SWITCHING)) {
+        this.#begin(PLAN, () => this.#cancelDuringOutage());
+      }
+      await world.sleep(WATCH_MS);
+    }
+  }
+
+  async #cancelDuringOutage(): Promise<void> {
+    const { cluster, startLater, world } = this.#dependencies;
+    const random = this.#outageRandom;
+    const { members, slotHolders } = cluster.topology;
+    // The newest member is usually a receiver.
+    const index = random.chance(0.5) ? Math.max(...slotHolders) : random.pick(slotHolders);
+    const name = members[index]?.name as string;
+    if (cluster.node(name) === undefined) return;
+    const isCrash = random.chance(0.5);
+    if (isCrash) cluster.crash(name);
+    else world.network.isolate(name);
+    if (await this.#requestCancellation()) {
+      const mark: Change = (topology) => withDownMembers(topology, new Set([index]));
+      await this.#requestFromAnyNode((asked) => asked.changeTopology(mark));
+      const isMoving = () => cluster.topology.placement.moving !== undefined;
+      const endMs = world.nowMs + OUTAGE_MS_MAX;
+      while (isMoving() && world.nowMs < endMs) await world.sleep(WATCH_MS);
+      const isMarked = cluster.topology.members[index]?.awayIn !== undefined;
+      if (isMarked && !isMoving()) this.counts.cancelledWithout += 1;
+    }
+    if (isCrash) startLater(name);
+    else world.network.rejoin(name);
   }
 
   /** Fails the member permanently and declares it lost. */

@@ -115,6 +115,7 @@ const EVIDENCE: Readonly<Record<string, (evidence: RunEvidence) => number>> = {
   'a member is declared lost': ({ moves }) => moves.lost,
   'a member gets another capacity': ({ moves }) => moves.resized,
   'a plan is cancelled': ({ moves }) => moves.cancelled,
+  'a cancellation ends without a member': ({ moves }) => moves.cancelledWithout,
   'a keyspace is gathered or spread': ({ moves }) => moves.repartitioned,
   'a keyspace gets other copies': ({ moves }) => moves.recopied,
   'a keyspace is created': ({ moves }) => moves.created,
