@@ -58,6 +58,7 @@ interface Options {
   readonly feed?: boolean;
   readonly search?: boolean;
   readonly backups?: boolean;
+  readonly load?: boolean;
   readonly trees?: boolean;
   readonly spread?: boolean;
   readonly slow?: boolean;
@@ -93,6 +94,7 @@ const program = new Command('sim')
   .option('--feed', 'check that a copy from the change feed equals its keyspace')
   .option('--search', 'check that queries of an index agree with a scan of a model')
   .option('--backups', 'check that each backup is a state that the cluster has had')
+  .option('--load', 'check that a load as tables has every key, and yields to clients')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--replica-reads', 'with --serial: check the reads of collections without the leader')
   .option('--leases', 'most reads go to one node: check what it answers alone')
@@ -140,6 +142,7 @@ const order: WorkerRequest = {
   isFeed: options.feed,
   isSearch: options.search,
   isBackups: options.backups,
+  isLoad: options.load,
   isTrees: options.trees,
   isSpread: options.spread,
   isReadingReplicas: options.replicaReads,
@@ -211,6 +214,7 @@ function print(report: Report): void {
     options.feed && '--feed',
     options.search && '--search',
     backups && '--backups',
+    options.load && '--load',
     trees && '--trees',
     options.spread && '--spread',
     options.replicaReads && '--replica-reads',

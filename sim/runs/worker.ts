@@ -24,6 +24,8 @@ export interface WorkerRequest {
   readonly isSearch?: boolean | undefined;
   /** Whether to use the runs of backup/backup-run.ts. */
   readonly isBackups?: boolean | undefined;
+  /** Whether to use the runs of runs/load-run.ts. */
+  readonly isLoad?: boolean | undefined;
   /** Whether to use the runs of runs/tree-run.ts. */
   readonly isTrees?: boolean | undefined;
   /** Selects the runs of routine/routine-run.ts. */
@@ -67,6 +69,10 @@ async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findin
   if (workerRequest.isBackups) {
     const { runBackups } = await import('./backup-run.ts');
     return (seed) => runBackups(seed, workerRequest.scenario);
+  }
+  if (workerRequest.isLoad) {
+    const { runLoad } = await import('./load-run.ts');
+    return (seed) => runLoad(seed, workerRequest.scenario);
   }
   if (workerRequest.isTrees) {
     const { runTrees } = await import('./tree-run.ts');
