@@ -43,6 +43,7 @@ import { growth } from './parts/growth.ts';
 import { run as rebuild } from './rebuild.ts';
 import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
+import { USAGE as SEARCH_USAGE, run as search } from './search.ts';
 import { run as slow } from './slow.ts';
 import { IS_PART, PARTS, runAllParts, runPart } from './standard-run.ts';
 import { USAGE as STATES_USAGE, run as states } from './states/states.ts';
@@ -111,6 +112,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
     run: feed,
     summary: 'the delay of the change feed, and the cost of an absent consumer',
     usage: '[--keys 500000] [--nodes 3] [--seconds 20] [--rounds 10]',
+  },
+  search: {
+    run: search,
+    summary: 'an index: the time to build and to reload it, its memory, and its latency',
+    usage: SEARCH_USAGE,
   },
   restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
   engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },
