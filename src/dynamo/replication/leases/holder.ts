@@ -5,7 +5,7 @@
 import type { Timer } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
-import { LEASE_MS } from '../register/lease-rules.ts';
+import { LEASE_MS, PATIENCE_MS } from '../register/lease-rules.ts';
 import type { Comparison } from '../repair/comparison.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { GroupLease } from '../replica/leases/group-lease.ts';
@@ -50,12 +50,27 @@ export class Holder {
       return;
     }
     const lease = new HeldLease(clock, random.u32(), () => this.#release(group, lease));
-    const tenure = { lease, askedMs: undefined, usedMs: clock.monotonicMs() };
+    const nowMs = clock.monotonicMs();
+    const tenure = { lease, askedMs: nowMs, usedMs: nowMs };
     group.held = lease;
     replica.leases.update(group);
     this.#tenures.set(group, tenure);
     this.#timer ??= clock.after(RENEWAL_MS, this.#renewAll);
-    void this.#request(group, tenure);
+    void this.#requestAfterSync(group, tenure);
+  }
+
+  /** A node whose disk is slow would delay the grantors' writes again with each new lease. */
+  async #requestAfterSync(group: GroupLease, tenure: Tenure): Promise<void> {
+    const { clock, engine, replica, view } = this.#context;
+    const { lease } = tenure;
+    const keyspace = view.keyspace(group.id.keyspace);
+    const kept = replica.whenKept(keyspace, { sequence: engine.lastSequence() });
+    if (kept instanceof Promise) {
+      const lateMs = clock.monotonicMs() + PATIENCE_MS;
+      await kept.catch(() => lease.end());
+      if (clock.monotonicMs() >= lateMs) lease.end();
+    }
+    if (!lease.hasEnded) await this.#request(group, tenure);
   }
 
   async #request(group: GroupLease, tenure: Tenure): Promise<void> {
