@@ -13,6 +13,7 @@ import { mergeObjects } from '../../causality/siblings.ts';
 import { DigestSum } from '../../protocol/key-digest.ts';
 import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
 import { marksOfKey, marksOfObject, PAGE_MARK } from '../replica/entry-marks.ts';
+import { expiryBucketOf, NO_BUCKET, roundToBucket } from '../replica/expiry/expiry-buckets.ts';
 import { deadFrom } from '../replica/purge-watermarks.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -64,6 +65,8 @@ export interface SlotContents {
   /** The objects that are deleted or expire, and the time at which the first is dead. */
   dyingCount: number;
   deadFromMs: number;
+  /** The bucket of each key that has an expiry (expiry-buckets.ts). */
+  readonly expiries: number[];
   /** Whether the slot has pages, and hashes with expiring fields (entry-marks.ts). */
   marks: number;
 }
@@ -98,7 +101,7 @@ export class ContentsCounter {
   add(tableKey: Buffer, object: Buffer, isPrefix: boolean): void {
     const sums = this.#sumsOf(slotOf(tableKey) as Slot);
     const isPlain = !isPrefix && this.#plain.read(object, 0, object.length);
-    const deadFromMs = isPlain ? this.#notePlain() : this.#noteVersion(object);
+    const deadFromMs = isPlain ? this.#notePlain(sums) : this.#noteVersion(sums, object);
     const keyMarks = marksOfKey(sums.slot, tableKey, TABLE_KEY_PREFIX_BYTES);
     sums.marks |= keyMarks | (isPlain ? 0 : marksOfObject(object, isPrefix));
     if (deadFromMs > 0 && keyMarks !== PAGE_MARK) sums.count += 1;
@@ -114,24 +117,36 @@ export class ContentsCounter {
   #sumsOf(slot: Slot): SlotContents {
     let sums = this.#slots.get(slot);
     if (sums === undefined) {
-      sums = { slot, count: 0, high: 0, low: 0, dyingCount: 0, deadFromMs: NEVER, marks: 0 };
+      sums = {
+        slot,
+        count: 0,
+        high: 0,
+        low: 0,
+        dyingCount: 0,
+        deadFromMs: NEVER,
+        expiries: [],
+        marks: 0,
+      };
       this.#slots.set(slot, sums);
     }
     return sums;
   }
 
-  /** Notes the time and the context of the plain object, and returns its deadFrom(). */
-  #notePlain(): number {
+  /** Notes the time, the context and the expiry of the plain object, and returns its deadFrom(). */
+  #notePlain(sums: SlotContents): number {
     const { actors, counters, entryCount, expiresAt, isTombstone, time } = this.#plain;
     this.#time = Math.max(this.#time, time);
     for (let at = 0; at < entryCount; at++) this.#noteDot(actors[at] as Actor, counters[at]!);
-    return isTombstone ? 0 : expiresAt || NEVER;
+    const deadFromMs = isTombstone ? 0 : expiresAt || NEVER;
+    noteExpiry(sums, roundToBucket(deadFromMs, time));
+    return deadFromMs;
   }
 
-  #noteVersion(object: Buffer): number {
+  #noteVersion(sums: SlotContents, object: Buffer): number {
     const version = readVersion(new ByteReader(object));
     for (const { time } of version.siblings) this.#time = Math.max(this.#time, time);
     for (const { actor, counter } of version.context) this.#noteDot(actor, counter);
+    noteExpiry(sums, expiryBucketOf(version));
     return deadFrom(version);
   }
 
@@ -140,6 +155,10 @@ export class ContentsCounter {
     const dot = { actor, counter };
     if (this.#ownDot === undefined || compareDots(dot, this.#ownDot) > 0) this.#ownDot = dot;
   }
+}
+
+function noteExpiry({ expiries }: SlotContents, bucket: number): void {
+  if (bucket !== NO_BUCKET) expiries.push(bucket);
 }
 
 function slotOf(tableKey: Buffer): number {

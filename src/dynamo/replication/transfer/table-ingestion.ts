@@ -27,6 +27,7 @@ import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
 import { isPage } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { EXPIRING_FIELDS_MARK, PAGE_MARK } from '../replica/entry-marks.ts';
+import { expiryBucketOf, NO_BUCKET } from '../replica/expiry/expiry-buckets.ts';
 import { deadFrom } from '../replica/purge-watermarks.ts';
 import type { SlotContents, TableContents } from './table-contents.ts';
 
@@ -92,6 +93,8 @@ export class TableIngestion {
   readonly #slots: ReadonlyMap<number, SlotContents>;
   /** The keys that have been left out of the totals. */
   readonly #leftOut = new Set<string>();
+  /** For each slot, how many of these keys are in each bucket of expiry times. */
+  readonly #leftOutExpiries = new Map<number, Map<number, number>>();
   /** The passes have seen all writes up to this sequence. */
   #seenUpTo = 0;
 
@@ -201,6 +204,11 @@ export class TableIngestion {
     sums.high ^= high;
     sums.low ^= low;
     if (deadFrom(version) > 0 && !isPage(at)) sums.count -= 1;
+    const bucket = expiryBucketOf(version);
+    if (bucket !== NO_BUCKET) {
+      const counts = this.#leftOutExpiries.get(at.slot) ?? new Map<number, number>();
+      this.#leftOutExpiries.set(at.slot, counts.set(bucket, (counts.get(bucket) ?? 0) + 1));
+    }
     return object;
   }
 
@@ -248,13 +256,23 @@ export class TableIngestion {
     const { expiring, liveIndex, replica } = this.#context;
     const { contents, range } = this.#received;
     const { keyspace } = range;
-    for (const { deadFromMs, dyingCount, marks, slot } of contents.slots) {
+    for (const { deadFromMs, dyingCount, expiries, marks, slot } of contents.slots) {
       const at = { keyspace, slot };
       liveIndex.forget(at);
       if (dyingCount > 0) expiring.ended.noteUnindexed(at, deadFromMs);
+      if (expiries.length > 0) expiring.noteTable(at, this.#withoutLeftOut(slot, expiries));
       replica.observers.noteUnknownKeys(at, (marks & PAGE_MARK) !== 0);
       replica.observers.listeners.notifySlot(at);
     }
-    if (contents.slots.some(({ dyingCount }) => dyingCount > 0)) expiring.recount(keyspace);
+  }
+
+  #withoutLeftOut(slot: number, expiries: readonly number[]): readonly number[] {
+    const counts = this.#leftOutExpiries.get(slot);
+    if (counts === undefined) return expiries;
+    return expiries.filter((bucket) => {
+      const count = counts.get(bucket) ?? 0;
+      counts.set(bucket, count - 1);
+      return count <= 0;
+    });
   }
 }

@@ -3,10 +3,9 @@
 // use these counts.
 //
 // The counts are kept in memory. All slots with the same primaries share a map from expiry time to
-// the number of keys that expire then. Times are rounded up by at most 1/512 of the TTL, which
-// keeps the maps small for any number of keys. Every write updates the maps. Keys written before
-// startup must be read from disk, so they are counted in the background, portion by portion, after
-// the first query.
+// the number of keys that expire then. Times are rounded (expiry-buckets.ts). Every write and every
+// added table updates the maps. Keys written before startup must be read from disk, so they are
+// counted in the background, portion by portion, after the first query.
 //
 // A stub (causality/expired-values.ts) no longer has its expiry time, so a change to a stub
 // decrements a different past bucket than the key was added to. Only the sum over all past buckets
@@ -19,7 +18,6 @@ import type { Timer } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
 import type { SlotSet } from '../../../../base/slot-set.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
-import { millisOf } from '../../../causality/hybrid-clock.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import type { ObjectVersion } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
@@ -31,6 +29,7 @@ import { scanClientKeys } from '../client-keys.ts';
 import { DYING_SCAN_LIMITS } from '../entry-marks.ts';
 import { deadFrom } from '../purge-watermarks.ts';
 import type { DeadSlots } from './dead-slots.ts';
+import { BUCKETS_PER_TTL, expiryBucketOf, NO_BUCKET } from './expiry-buckets.ts';
 import { ExpiryNotifier } from './expiry-notifier.ts';
 
 export interface ExpiryStats {
@@ -63,9 +62,7 @@ interface SlotCount {
   concurrent: Map<string, number> | undefined;
 }
 
-const BUCKETS_PER_TTL = 512;
 const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
-const NEVER = 0;
 
 export class ExpiringKeys {
   /** Reports expired keys to listeners, if there are any. */
@@ -110,13 +107,24 @@ export class ExpiringKeys {
     if (this.#uncounted.has(numberOf(at)) && this.#leaveToCount(at, newBucket)) return;
     const group = this.#groupOf(at);
     if (group === undefined) return;
-    if (oldBucket !== NEVER) {
+    if (oldBucket !== NO_BUCKET) {
       add(group, oldBucket, -1);
       const hasExpired = deadFrom(before) <= this.#context.view.wallMs();
       const isUncounted = hasExpired && oldBucket > this.#expiredUntilMs;
       if (isUncounted && this.#leads(at.keyspace, group)) this.#expired += 1;
     }
-    if (newBucket !== NEVER) add(group, newBucket, 1);
+    if (newBucket !== NO_BUCKET) add(group, newBucket, 1);
+    if (group.byExpiry.size >= group.bucketsMax) this.#combinePast(group);
+  }
+
+  /** Counts the keys of a slot that have arrived in a table, which are given by their buckets. */
+  noteTable(at: SlotAt, buckets: readonly number[]): void {
+    // A portion that is being read may or may not include the table.
+    if (this.#counting?.number === numberOf(at)) this.recount(at.keyspace);
+    if (this.#uncounted.has(numberOf(at))) return;
+    const group = this.#groupOf(at);
+    if (group === undefined) return;
+    for (const bucket of buckets) add(group, bucket, 1);
     if (group.byExpiry.size >= group.bucketsMax) this.#combinePast(group);
   }
 
@@ -306,7 +314,7 @@ export class ExpiringKeys {
       if (last === undefined || last.compare(Buffer.from(name, 'latin1')) >= 0)
         moments.push(moment);
     }
-    const expiring = moments.filter((moment) => moment !== NEVER);
+    const expiring = moments.filter((moment) => moment !== NO_BUCKET);
     const group = expiring.length === 0 ? undefined : this.#groupOf({ keyspace, slot });
     if (group !== undefined) for (const moment of expiring) add(group, moment, 1);
     counting.after = last;
@@ -330,20 +338,6 @@ function haveSameGroups(keyspace: Keyspace, before: Routing, after: Routing): bo
     successors.set(old, current);
   }
   return new Set(successors.values()).size === successors.size;
-}
-
-/**
- * Returns the rounded expiry time in Unix milliseconds, or NEVER for a key that is deleted or has
- * no expiry.
- */
-function expiryBucketOf(object: ObjectVersion): number {
-  const expiresAt = deadFrom(object);
-  if (expiresAt === 0 || expiresAt === Number.POSITIVE_INFINITY) return NEVER;
-  let writtenMs = 0;
-  for (const { time } of object.siblings) writtenMs = Math.max(writtenMs, millisOf(time));
-  const ttlMs = Math.max(1, expiresAt - writtenMs);
-  const grainMs = 2 ** Math.max(0, Math.floor(Math.log2(ttlMs / BUCKETS_PER_TTL)));
-  return Math.ceil(expiresAt / grainMs) * grainMs;
 }
 
 function add({ byExpiry }: ExpiryGroup, moment: number, difference: number): void {
