@@ -366,6 +366,8 @@ export const LAYERS: readonly Layer[] = [
   })),
 ];
 
+const CONSOLE = 'src/server/console/';
+
 /** Besides the command line, only these files import the real host. */
 const REAL_HOST = /^src\/base\/host\/(\w+\/)?(node-|tcp-network)/;
 const REAL_HOST_IMPORTERS = ['src/base/host/', ...PROCESS_FOLDERS];
@@ -437,6 +439,9 @@ function findViolation(from: string, imported: Import): string | undefined {
   if (!path.startsWith('src/')) return `src must not import ${path}, which is outside src`;
   if (isTestMaterial(path)) return `only tests may import ${path}`;
   if (depthOf(path) < depthOf(from)) return `no import may point up, as to ${path}`;
+  if (from.startsWith(CONSOLE) && !path.startsWith(CONSOLE) && !imported.isTypeOnly) {
+    return `a checkout serves only the console’s folder, so it may import only types from ${path}`;
+  }
   return findLayerViolation(from, path);
 }
 

@@ -155,6 +155,8 @@ canary('skipped tests', skipFindings, [
 ]);
 
 canary('layers', layerFindings, [
+  ['src/server/console/a.ts', "import { a } from '../../base/data-types.ts';", true],
+  ['src/server/console/a.ts', "import type { A } from '../../base/data-types.ts';", false],
   ['src/base/bytes.ts', "import { a } from '../dynamo/ring/slot.ts';", true],
   ['src/dynamo/ring/slot.ts', "import { a } from '../membership/gossip.ts';", true],
   ['src/dynamo/ring/slot.ts', "import { a } from '../../base/assert.ts';", false],

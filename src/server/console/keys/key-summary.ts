@@ -1,6 +1,6 @@
 // The type, size and expiry of keys, and how they are shown.
 
-import { typeOfRedisName, type ValueType } from '../../../base/data-types.ts';
+import type { SINGLE_VALUE_TRAITS, SingleValueType, ValueType } from '../../../base/data-types.ts';
 import { bytesOfKey, type KeyName } from '../api/key-access.ts';
 import { clusterMs } from '../api/node-api.ts';
 import { type Command, runPipeline } from '../api/redis.ts';
@@ -16,6 +16,13 @@ export const TYPE_NAMES: Readonly<Record<string, string>> = {
   stream: 'Stream',
   json: 'JSON',
 } satisfies Record<ValueType, string>;
+
+type ModuleName = (typeof SINGLE_VALUE_TRAITS)[SingleValueType]['moduleName'];
+
+/** The types for which TYPE returns the name that a module of Redis gives them. */
+const MODULE_TYPES: Readonly<Record<string, string>> = {
+  'ReJSON-RL': 'json',
+} satisfies Record<ModuleName, SingleValueType>;
 
 /** A field is undefined if the user may not run the command that reports it. */
 export interface KeySummary {
@@ -47,7 +54,8 @@ export async function loadSummaries(
       return typeof reply === 'bigint' ? Number(reply) : undefined;
     });
     const expiresAt = ttlMs === undefined ? undefined : ttlMs < 0 ? null : clusterMs() + ttlMs;
-    return { type: typeOfRedisName(textOf(replyTo('type'))) || undefined, bytes, expiresAt };
+    const type = textOf(replyTo('type'));
+    return { type: MODULE_TYPES[type] ?? (type || undefined), bytes, expiresAt };
   });
 }
 
