@@ -84,6 +84,8 @@ export class JsonDocument {
   *merge(places: readonly Place[], patch: Json): Steps<void> {
     for (const place of places) {
       const current = this.get(place);
+      // The patch of an enclosing match may have deleted this match.
+      if (current === undefined && 'value' in place) continue;
       this.set(
         place,
         yield* current === undefined ? this.copy(patch) : this.#patch(current, patch),

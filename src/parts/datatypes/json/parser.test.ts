@@ -55,6 +55,7 @@ test('an error says what is wrong, and where', () => {
   };
   for (const [text, message] of Object.entries(cases)) throws(() => parse(text), { message });
   throws(() => parseJson(Buffer.of(0x22, 0xff, 0x22)), /UTF-8/);
+  throws(() => parseJson(Buffer.of(0x80, 0x61)), /UTF-8/);
 });
 
 test('nesting and the number of values are limited', (t) => {

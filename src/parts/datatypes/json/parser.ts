@@ -271,6 +271,8 @@ class Parser {
 
   /** Reports the position of the last byte that was read. */
   #fail(what: string): never {
+    // Invalid UTF-8 takes precedence over any error of syntax.
+    decodeText(this.#bytes);
     let line = 1;
     let lineStart = 0;
     for (let at = 0; at < this.#at; at++) {

@@ -9,6 +9,9 @@ export const PATH_WORK_MAX = 10_000_000;
 /** Comparing or counting this many characters costs as much as the visit of a value. */
 const CHARACTERS_PER_VISIT = 32;
 
+/** Parsing even the shortest path, or failing to, costs as much as this many visits. */
+const PARSING_WORK = 32;
+
 export class PathBudget {
   #spent = 0;
   #stepEnd = STEP_VALUES;
@@ -37,5 +40,10 @@ export class PathBudget {
     if (this.#spent < this.#stepEnd) return false;
     this.#stepEnd = this.#spent + STEP_VALUES;
     return true;
+  }
+
+  /** Like spend(), for the parsing of a path, of which a command may have very many. */
+  spendOnPath(text: string): boolean {
+    return this.spend(PARSING_WORK + text.length);
   }
 }

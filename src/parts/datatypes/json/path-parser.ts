@@ -55,6 +55,7 @@ export const PATH_LENGTH_MAX = 64 * 1024;
 /** The most filters, parentheses, functions and literals that may enclose each other. */
 export const PATH_DEPTH_MAX = 64;
 
+const ROOTED_START = /^\$(?:$|[ \t\n\r]*[.[])/;
 const NAME = /[\w`~+#%$^/:\u0080-\uffff-]+/y;
 const INTEGER = /-?(?:0|[1-9]\d*)/y;
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
@@ -80,7 +81,7 @@ const EXPECTED = {
 export class PathSyntaxError extends JsonError {}
 
 export function isLegacyPath(text: string): boolean {
-  return text !== '$' && !text.startsWith('$.') && !text.startsWith('$[');
+  return !ROOTED_START.test(text);
 }
 
 /** Throws JsonError. */

@@ -2,7 +2,7 @@
 //
 // - A negative index before the start of an array selects the first element.
 // - A filter on a scalar tests that scalar, so `$.price[?(@ < 10)]` can make a write conditional.
-// - A comparison needs one value on each side. Otherwise only `!=` is true.
+// - A comparison is true if any pair of values from its sides satisfies it. `!=` negates `==`.
 // - `false` is less than `true`.
 
 import { checkHeld } from '../command-memory.ts';
@@ -20,6 +20,8 @@ export interface Match {
   /** The index or name of the value in its parent. */
   readonly key: string | number;
 }
+
+type Comparison = Extract<Test, { readonly kind: Operator }>;
 
 /** Starting a test or a query costs as much as this many visits. */
 const TEST_WORK = 4;
@@ -98,18 +100,28 @@ class Selection {
       case 'exists':
         return (yield* this.#evaluate(test.term, current)).length > 0;
       default: {
-        const left = onlyValueOf(yield* this.#evaluate(test.left, current));
-        const right = onlyValueOf(yield* this.#evaluate(test.right, current));
-        if (left === undefined || right === undefined) return test.kind === '!=';
-        if (test.kind !== '=~' && test.kind !== 'match')
-          return this.#compare(test.kind, left, right);
-        if (typeof left !== 'string' || typeof right !== 'string') return false;
-        const regex = this.#compile(test, right);
-        return (
-          regex !== undefined && (yield* regex.test(left, test.kind === 'match', this.#budget))
-        );
+        const isAnyMatch = yield* this.#matchesAnyPair(test, current);
+        return test.kind === '!=' ? !isAnyMatch : isAnyMatch;
       }
     }
+  }
+
+  /** Whether a left and a right value satisfy the comparison. For `!=`, whether they are equal. */
+  *#matchesAnyPair(test: Comparison, current: Json): Steps<boolean> {
+    const { kind } = test;
+    const lefts = yield* this.#evaluate(test.left, current);
+    for (const right of yield* this.#evaluate(test.right, current)) {
+      for (const left of lefts) {
+        if (this.#budget.spend(1)) yield;
+        if (kind !== '=~' && kind !== 'match') {
+          if (this.#compare(kind === '!=' ? '==' : kind, left, right)) return true;
+        } else if (typeof left === 'string' && typeof right === 'string') {
+          const regex = this.#compile(test, right);
+          if (regex && (yield* regex.test(left, kind === 'match', this.#budget))) return true;
+        }
+      }
+    }
+    return false;
   }
 
   *#evaluate(term: Term, current: Json): Steps<Json[]> {
@@ -129,12 +141,12 @@ class Selection {
     return [BigInt(countCodePoints(value))];
   }
 
-  #compare(operator: Exclude<Operator, '=~' | 'match'>, left: Json, right: Json): boolean {
+  #compare(operator: Exclude<Operator, '!=' | '=~' | 'match'>, left: Json, right: Json): boolean {
     if (operator === '<' || operator === '>') {
       return operator === '<' ? this.#order(left, right) < 0 : this.#order(left, right) > 0;
     }
     const isSame = isEqual(left, right, (a, b) => this.#order(a, b) === 0, this.#budget);
-    if (operator === '==' || operator === '!=') return isSame === (operator === '==');
+    if (operator === '==') return isSame;
     return isSame || this.#compare(operator === '<=' ? '<' : '>', left, right);
   }
 

@@ -216,13 +216,14 @@ export function popFromArrays(call: Call, documents: DocumentKeys): Steps<Reply>
   if (format !== 'STRINGS' && isLegacyPath(path)) {
     throw new JsonError('Legacy paths are supported only with FORMAT STRINGS');
   }
-  const index = indexWord === undefined ? -1 : parseIndex(indexWord);
   const replies = new ValueReplies();
   return editArrays(documents, {
     key: args[1] as Buffer,
     path,
     event: 'json.arrpop',
     apply(array, _, document) {
+      // As in Redis, an invalid index is no error for a path without arrays.
+      const index = indexWord === undefined ? -1 : parseIndex(indexWord);
       const [popped] = array.splice(clampIndex(index, array), 1);
       if (popped === undefined) return null;
       document.isChanged = true;

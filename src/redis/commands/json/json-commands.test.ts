@@ -99,6 +99,34 @@ test('JSON.MERGE applies a merge patch', () =>
     ['JSON.GET k', '{"a":{"y":2,"z":3,"n":{}},"b":[2],"c":1}'],
   ));
 
+test('JSON.MERGE does not bring back a match that the patch of an outer match has deleted', () =>
+  check(
+    '{"b":{"b":1,"c":2}}',
+    ['JSON.MERGE k $..b {"b":null}', '+OK'],
+    ['JSON.GET k', '{"b":{"c":2}}'],
+  ));
+
+test('JSON.ARRPOP needs a valid index only for an array', () =>
+  check(
+    '{"s":"x","a":[1]}',
+    ['JSON.ARRPOP k $.s last', [null]],
+    ['JSON.ARRPOP k $.a last', "-Couldn't parse as integer"],
+    ['JSON.GET k .a', '[1]'],
+  ));
+
+test('parsing many paths counts as work, even if they are invalid or match nothing', async (t) => {
+  t.after(() => send('HELLO', '2'));
+  await send('HELLO', '3');
+  await send('JSON.SET', 'k', '$', '{}');
+  const paths = new Array<string>(170).fill(`$.${'x'.repeat(60_000)}`);
+  const commands = [
+    ['JSON.GET', 'k', ...paths.map((path) => `${path}[`)],
+    ['JSON.GET', 'k', 'FORMAT', 'EXPAND', ...paths],
+    ['JSON.MSET', ...paths.flatMap((path) => ['k', path, '1'])],
+  ];
+  for (const words of commands) match(String(await send(...words)), /more than 10000000 steps/);
+});
+
 test('JSON.DEL and JSON.CLEAR count outermost matches, and an emptied root is deleted', () =>
   check(
     '{"a":{"a":1},"n":[0,1,2,3,4],"m":[5,0.5,"s",{"o":1},0]}',

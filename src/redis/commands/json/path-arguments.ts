@@ -39,9 +39,7 @@ export function parsePathIfValid(text: string): JsonPath | undefined {
   }
 }
 
-export function* selectAll(document: JsonDocument, path: JsonPath | undefined): Steps<Json[]> {
-  if (path === undefined) return [];
-  if (document.budget.spend(path.text.length)) yield;
+export function* selectAll(document: JsonDocument, path: JsonPath): Steps<Json[]> {
   return (yield* document.select(path.segments)).map(({ value }) => value);
 }
 

@@ -73,6 +73,7 @@ export function* getValues(call: Call, documents: DocumentKeys): Steps<Reply> {
   if (format === 'STRING') return yield* replies.toText(yield* selectByPath(document, paths));
   const lists: Reply[] = [];
   for (const path of paths) {
+    if (document.budget.spendOnPath(path)) yield;
     const matches = yield* document.select(parsePath(path).segments);
     lists.push(yield* mapMatches(document, matches, (value) => replies.toFormat(value, format)));
   }
@@ -93,6 +94,7 @@ function* selectByPath(document: JsonDocument, paths: readonly string[]): Steps<
   const isLegacy = paths.every(isLegacyPath);
   const results = new Map<string, Json>();
   for (const text of paths) {
+    if (document.budget.spendOnPath(text)) yield;
     const path = parsePathIfValid(text);
     if (path === undefined) continue;
     const result = resultOf(yield* selectAll(document, path), isLegacy);

@@ -120,7 +120,10 @@ function* assignAll(
   // A document that is only replaced need not be read.
   const stored = inner.length > 0 ? yield* documents.update(key) : undefined;
   const document = stored ?? new JsonDocument(null, documents.budget);
-  for (const { path } of inner) yield* document.findPlaces(parsePath(path));
+  for (const { path } of inner) {
+    if (document.budget.spendOnPath(path)) yield;
+    yield* document.findPlaces(parsePath(path));
+  }
   for (const { path: pathText, text } of assignments) {
     const path = parsePath(pathText);
     const matches = yield* document.select(path.segments);
