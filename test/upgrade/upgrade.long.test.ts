@@ -19,6 +19,7 @@ import { installLibraries } from '../support/install-libraries.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
+import { checkFeaturesAreRefused, checkFeaturesWork, GATED_KEYSPACES } from './gated-features.ts';
 import { LargeString } from './large-strings.ts';
 import {
   checkMixedCommands,
@@ -39,7 +40,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   const programs = join(installLibraries(t), 'jobs');
   // Frequent comparisons rebuild a lost disk sooner. Each step also runs a repair.
   const flags = isThorough ? ['--anti-entropy', '1s'] : [];
-  const configuration = CLIENT_KEYSPACES + MIXED_KEYSPACES;
+  const configuration = CLIENT_KEYSPACES + MIXED_KEYSPACES + GATED_KEYSPACES;
   const cluster = await startCluster({ nodes: 3, owner: t, program, flags, configuration });
   await waitForLeaders(cluster);
   const clients = new Clients(t, cluster, programs);
@@ -101,6 +102,9 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await ledByNew.edit();
     strings.push(ledByNew);
   });
+  await t.test('documents, indexes and loads wait for the last node, and say so', () => {
+    return checkFeaturesAreRefused(cluster);
+  });
   if (isThorough) {
     await t.test('a new node loses its disk, and is rebuilt from both releases', () => {
       return crash(1, loseDisk);
@@ -114,6 +118,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
+  await t.test('documents, indexes and loads work', () => checkFeaturesWork(cluster));
   await t.test('the settings of the size limit have survived the upgrade', () => {
     return expectLimit(cluster, { bytes: '0', samples: '12' });
   });
