@@ -43,6 +43,7 @@ export type KeyedOrder =
 /** The orders that ignore keys. command-order.ts explains the claims with the same names. */
 export type KeylessOrder =
   | 'barrier'
+  | 'query'
   | 'free'
   | 'observer'
   | 'deferred'

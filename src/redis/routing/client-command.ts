@@ -29,6 +29,7 @@ export type Claim =
   | 'sequenced'
   | 'transaction'
   | 'barrier'
+  | 'query'
   | 'free'
   | 'modifier'
   | 'observer'

@@ -24,6 +24,7 @@ export function findKeylessClaim(
 ): Claim | undefined {
   switch (order) {
     case 'barrier':
+    case 'query':
     case 'free':
     case 'observer':
       return order;

@@ -111,7 +111,7 @@ const RULES: readonly Rule[] = [
     title: 'a command that uses keys without naming them waits for the earlier commands',
     holds(command, order) {
       if (!usesKeys(command) && command.flags.includes('write')) return order === 'barrier';
-      return !command.traits.wholeKeyspaces || order === 'barrier' || order === 'observer';
+      return !command.traits.wholeKeyspaces || ['barrier', 'query', 'observer'].includes(order);
     },
     canary: ['dbsize', { order: 'free' }],
   },

@@ -2,7 +2,7 @@ import { strict as assert } from 'node:assert';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { type Claim, ClientCommand } from '../../../redis/routing/client-command.ts';
-import { CommandOrder } from './command-order.ts';
+import { CommandOrder, RUNNING_QUERIES_MAX } from './command-order.ts';
 
 const CLAIMS: Record<string, Claim> = {
   r: 'read',
@@ -10,6 +10,7 @@ const CLAIMS: Record<string, Claim> = {
   o: 'ordered',
   s: 'sequenced',
   b: 'barrier',
+  y: 'query',
   p: 'transaction',
   f: 'free',
   m: 'observer',
@@ -63,6 +64,9 @@ const ROWS: readonly (readonly [string, string, ...string[]])[] = [
   ['w a, w b, w a b', '0 1', 'end 1:', 'end 0: 2'],
   ['r a, b, r b, f', '0', 'end 0: 1', 'end 1: 2 3'],
   ['o a, w b, m, m, r c', '0 1', 'end 0:', 'end 1: 2 3 4'],
+  ['w a, y, y, w b, y', '0', 'end 0: 1 2', 'end 2:', 'end 1: 3', 'end 3: 4'],
+  ['b, y, y, b, y', '0', 'end 0: 1 2', 'end 1:', 'end 2: 3', 'end 3: 4'],
+  ['y, d, y', '0', 'end 0: 1', 'end 1: 2'],
   ['b, b, f', '0', 'end 0: 1', 'end 1: 2'],
   ['f, r a, f, r b', '0 1 2 3'],
   ['w a, w a, f, r b', '0', 'end 0: 1 2 3'],
@@ -94,12 +98,20 @@ describe('CommandOrder', () => {
     });
   }
 
+  test('a query beyond the limit starts when any running query ends', () => {
+    const driver = new Driver();
+    for (let count = 0; count < RUNNING_QUERIES_MAX + 2; count++) driver.arrive('y');
+    assert.equal(driver.started.length, RUNNING_QUERIES_MAX);
+    driver.end(1);
+    assert.equal(driver.started.length, RUNNING_QUERIES_MAX + 1);
+  });
+
   test('in any completion order, no command is lost and conflicting ones never overlap', () => {
     const key = fc.constantFrom('a', 'b', 'c');
     const keyed = fc
       .tuple(fc.constantFrom('r', 'w', 'o'), key, key)
       .map((words) => words.join(' '));
-    const command = fc.oneof({ arbitrary: keyed, weight: 6 }, fc.constantFrom('b', 'f', 'p'));
+    const command = fc.oneof({ arbitrary: keyed, weight: 6 }, fc.constantFrom('b', 'f', 'p', 'y'));
     const property = fc.property(fc.array(command), fc.array(fc.nat()), (commands, choices) => {
       const driver = new Driver();
       let choiceIndex = 0;
@@ -129,6 +141,7 @@ function conflict(one: string, other: string): boolean {
   if (one === 'p' || other === 'p') return !isOrdered(one) || !isOrdered(other);
   if (one === 'f' || other === 'f') return false;
   if (one === 'b' || other === 'b') return true;
+  if (one === 'y' || other === 'y') return one !== other;
   const [kind, ...keys] = one.split(' ');
   const [otherKind, ...otherKeys] = other.split(' ');
   if (!keys.some((key) => otherKeys.includes(key))) return false;

@@ -17,6 +17,7 @@
 //   waits for all earlier commands that do not, and all later commands that do not wait for it.
 // - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
 //   commands wait until it has finished.
+// - query (FT.SEARCH): like a barrier, but consecutive queries run at the same time.
 // - free (INFO, QUIT): starts after all earlier commands have started, and before any later command
 //   starts. It also waits for transactions, and for the handlers of deferred commands.
 // - queued (after MULTI, or rejected): free, but without those two waits.
@@ -47,6 +48,8 @@ function hasPlace(claim: Claim): boolean {
 }
 
 const NOTHING: readonly never[] = [];
+/** A query holds its whole reply in memory, so a connection runs at most this many at once. */
+export const RUNNING_QUERIES_MAX = 32;
 
 export class CommandOrder {
   readonly #queue = new ClientQueue('connection');
@@ -72,6 +75,7 @@ export class CommandOrder {
   #lastAdmittedClaim: Claim | undefined;
   /** The command behind a modifier, while it waits for its keys. */
   #modified: ClientCommand | undefined;
+  /** Whether a barrier or a query is running. */
   #isBarrierRunning = false;
 
   /** `seed` seeds the hash table and must not be guessable by clients. */
@@ -141,7 +145,7 @@ export class CommandOrder {
     if (claim === 'transaction') this.#transactions--;
     if (claim === 'sequenced') this.#countSequenced(command, -1);
     if (hasPlace(claim) && !command.isInstantRead) this.#forLeader--;
-    if (claim === 'barrier') this.#isBarrierRunning = false;
+    if (this.#unfinished === 0) this.#isBarrierRunning = false;
     command.groups = undefined;
     if (Array.isArray(groups)) {
       for (let at = 0; at < groups.length; at++) ready = this.#leave(groups[at]!, ready);
@@ -182,7 +186,11 @@ export class CommandOrder {
   }
 
   #isAdmissible({ claim, isBehindFastPath, section }: ClientCommand): boolean {
-    if (this.#isBarrierRunning || this.#modified !== undefined) return false;
+    if (this.#isBarrierRunning) {
+      const followsQuery = claim === 'query' && this.#lastAdmittedClaim === 'query';
+      return followsQuery && !isBehindFastPath && this.#unfinished < RUNNING_QUERIES_MAX;
+    }
+    if (this.#modified !== undefined) return false;
     if (claim === 'deferred') return true;
     const onAnyKey = this.#admittedTransactions + this.#admittedSequenced;
     if (isKeyed(claim)) return claim === 'ordered' || onAnyKey === 0;
@@ -211,7 +219,7 @@ export class CommandOrder {
     const isModified = this.#lastAdmittedClaim === 'modifier';
     this.#lastAdmittedClaim = command.claim;
     this.#count(command.claim, 1);
-    if (command.claim === 'barrier') this.#isBarrierRunning = true;
+    if (command.claim === 'barrier' || command.claim === 'query') this.#isBarrierRunning = true;
     if (!isKeyed(command.claim)) return true;
     const { keys } = command;
     command.groups =
