@@ -90,7 +90,7 @@ function isOrdered(entry: JournalEntry): boolean {
 }
 
 function maySlowDown(entry: JournalEntry): boolean {
-  return entry[0] === 'local' || entry[0] === 'message';
+  return entry[0] === 'local' || entry[0] === 'message' || entry[0] === 'flushed';
 }
 
 async function replayInSlices(
@@ -99,10 +99,12 @@ async function replayInSlices(
   earlier: Promise<void> | undefined,
 ): Promise<Reply> {
   const { localRunner } = replay;
+  const { search } = replay.call.store;
   if (earlier !== undefined) await earlier;
   const isRanked = beginPublishing(replay.call, journal.entries);
   try {
     await new TimeSlices(replay.call.server.clock).forEach(journal.entries, (entry) => {
+      if (entry[0] === 'flushed') return search?.definitions.dropAfterCommit(entry[1]);
       if (entry[0] !== 'local') return perform(replay, entry);
       assert(localRunner !== undefined, 'only an EXEC has local commands');
       return localRunner.runNext((local) => {

@@ -10,6 +10,7 @@
 
 import type { ErrorCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { databaseAt } from '../../dynamo/protocol/keyspace.ts';
 import type { KeyPage, KeyPosition } from '../../dynamo/protocol/request.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 import { NO_RANGES } from '../../parts/datatypes/strings/excerpt.ts';
@@ -103,6 +104,7 @@ export async function flushInTransaction(
   const reply = await deleteOtherKeys(call, locked);
   if (reply !== OK) return reply;
   journal.hasFlushed = true;
+  journal.add(['flushed', keyspaces.map((each) => databaseAt(call.store.keyspaces, each))]);
   const undeclared: Buffer[] = [];
   execution.onKey = (key) => {
     if (locked.size < locked.add(nameOf(key)).size) undeclared.push(Buffer.from(key));

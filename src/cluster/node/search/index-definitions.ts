@@ -40,13 +40,14 @@ export interface IndexName {
   readonly name: string;
 }
 
+type Dependencies = Pick<SearchDependencies, 'controller' | 'log' | 'map'>;
 type Change = (records: readonly IndexRecord[]) => readonly IndexRecord[];
 
 /** If too few voters respond, the methods reject with NO_ANSWER or INDETERMINATE. */
 export class IndexDefinitions {
-  readonly #dependencies: Pick<SearchDependencies, 'controller' | 'map'>;
+  readonly #dependencies: Dependencies;
 
-  constructor(dependencies: Pick<SearchDependencies, 'controller' | 'map'>) {
+  constructor(dependencies: Dependencies) {
     this.#dependencies = dependencies;
   }
 
@@ -100,6 +101,16 @@ export class IndexDefinitions {
     const isKept = ({ database }: IndexRecord) => !databases.includes(database);
     if (this.known.every(isKept)) return;
     await this.#change((records) => (records.every(isKept) ? records : records.filter(isKept)));
+  }
+
+  /** Like dropAllIn(), for a flush whose reply cannot report a failure. The indexes then stay. */
+  async dropAfterCommit(databases: readonly number[]): Promise<void> {
+    try {
+      await this.dropAllIn(databases);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      this.#dependencies.log.warn('indexes not dropped after a flush', { why: error.message });
+    }
   }
 
   async #change(change: Change): Promise<void> {

@@ -44,6 +44,8 @@ export type JournalEntry =
   | readonly [kind: 'written', key: Buffer, actor: number, counter: number]
   /** The write of a NOLOOP client hides that of another client (Execution.onOverwrite). */
   | readonly [kind: 'overwritten', key: Buffer]
+  /** A flush of these databases, which drops their search indexes. */
+  | readonly [kind: 'flushed', databases: readonly number[]]
   /** The position of the next command that the client's node runs itself. */
   | readonly [kind: 'local', replyIndex: number];
 
