@@ -286,8 +286,7 @@ test('a document with a bad value, or of another type, leaves the index', () => 
   equal(shop.find('*'), 'd');
   deepEqual(shop.index.failures, {
     count: 2,
-    lastKey: 'b',
-    lastReason: 'Could not add vector with blob size 12 (expected size 8)',
+    last: { key: 'b', reason: 'Could not add vector with blob size 12 (expected size 8)' },
   });
 });
 

@@ -20,14 +20,13 @@ import { type Source, SourceReader } from './source.ts';
 /** The documents that could not be indexed, since this object was created. */
 export interface IndexingFailures {
   readonly count: number;
-  readonly lastKey: string;
-  readonly lastReason: string;
+  readonly last: { readonly key: string; readonly reason: string } | undefined;
 }
 
 export class SearchIndex {
   readonly definition: IndexDefinition;
   readonly #store: DocumentStore;
-  #failures: IndexingFailures = { count: 0, lastKey: 'N/A', lastReason: 'N/A' };
+  #failures: IndexingFailures = { count: 0, last: undefined };
 
   constructor(definition: IndexDefinition) {
     this.definition = definition;
@@ -72,16 +71,15 @@ export class SearchIndex {
   *put(key: string, source: Source, expiresAtMs = Number.POSITIVE_INFINITY): Steps<void> {
     if (source.type !== this.definition.keyType) return yield* this.delete(key);
     const analysis = yield* analyze(this.definition, new SourceReader(source));
-    if ('reason' in analysis) {
-      this.#failures = {
-        count: this.#failures.count + 1,
-        lastKey: key,
-        lastReason: analysis.reason,
-      };
-      return yield* this.delete(key);
-    }
+    if ('reason' in analysis) return yield* this.reject(key, analysis.reason);
     yield* this.#store.add(key, analysis, expiresAtMs);
     yield* this.#store.reclaim();
+  }
+
+  /** Removes a key whose document cannot be indexed, and counts the failure. */
+  *reject(key: string, reason: string): Steps<void> {
+    this.#failures = { count: this.#failures.count + 1, last: { key, reason } };
+    yield* this.delete(key);
   }
 
   *delete(key: string): Steps<void> {

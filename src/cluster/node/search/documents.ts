@@ -9,6 +9,7 @@ import { partsOf } from '../../../parts/datatypes/content.ts';
 import { decodeEnvelope, sizeOfValue, typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { PageNumber, Pages } from '../../../parts/datatypes/tree/pages.ts';
+import type { Unindexable } from '../../../parts/search/analysis.ts';
 import { coversKey, type IndexDefinition } from '../../../parts/search/definition.ts';
 import type { Source } from '../../../parts/search/source.ts';
 import type { Selection } from '../feed/feed-step.ts';
@@ -19,6 +20,7 @@ import type { KeyEvent } from '../feed/key-events.ts';
  * without a prefix would otherwise read every huge hash of its database again and again.
  */
 const DOCUMENT_BYTES_MAX = 32 * 1024 * 1024;
+const TOO_LARGE: Unindexable = { reason: `the hash has more than ${DOCUMENT_BYTES_MAX} bytes` };
 const FIELDS_PER_STEP = 1_024;
 
 export interface Document {
@@ -28,6 +30,13 @@ export interface Document {
   readonly nextFieldExpiryMs: number;
 }
 
+/** What a key holds for an index. It is undefined if the key is missing or has another type. */
+export type KeyContent = Document | Unindexable | undefined;
+
+export function isDocument(content: KeyContent): content is Document {
+  return content !== undefined && 'source' in content;
+}
+
 /** Returns what an index reads from the feed. */
 export function selectDocuments(database: number, definition: IndexDefinition): Selection {
   return {
@@ -35,7 +44,7 @@ export function selectDocuments(database: number, definition: IndexDefinition): 
     prefix: Buffer.from(definition.prefixes.reduce(findCommonPrefix), 'latin1'),
     hasValues: true,
     isUrgent: true,
-    isWanted: (value) => isDocument(definition, value),
+    isWanted: (value) => typeOfValue(value) === definition.keyType && !isTooLarge(value),
     mayRead: (key) => coversKey(definition, key.toString('latin1')),
   };
 }
@@ -46,8 +55,8 @@ function findCommonPrefix(first: string, second: string): string {
   return first.slice(0, length);
 }
 
-function isDocument({ keyType }: IndexDefinition, value: ChunkValue): boolean {
-  return typeOfValue(value) === keyType && sizeOfValue(value) <= DOCUMENT_BYTES_MAX;
+function isTooLarge(value: ChunkValue): boolean {
+  return sizeOfValue(value) > DOCUMENT_BYTES_MAX;
 }
 
 /** Decodes one sequence of events, in which the pages of a collection precede its key. */
@@ -63,18 +72,13 @@ export class DocumentDecoder {
     for (const [number, bytes] of pages) this.#pages.set(number, bytes);
   }
 
-  /**
-   * Returns the document without the fields that have expired by `nowMs`, or undefined if the key
-   * holds no document.
-   */
-  *decode(
-    { values }: Extract<KeyEvent, { kind: 'key' }>,
-    nowMs: number,
-  ): Steps<Document | undefined> {
+  /** Leaves out the fields that have expired by `nowMs`. */
+  *decode({ values }: Extract<KeyEvent, { kind: 'key' }>, nowMs: number): Steps<KeyContent> {
     const pages = this.#pages;
     if (pages.size > 0) this.#pages = new Map();
     const [value] = values;
-    if (value === undefined || !isDocument(this.#definition, value)) return undefined;
+    if (value === undefined || typeOfValue(value) !== this.#definition.keyType) return undefined;
+    if (isTooLarge(value)) return TOO_LARGE;
     const expiresAtMs = value.expiresAt || Number.POSITIVE_INFINITY;
     const collection = Collection.open(decodeEnvelope(value.value).head, new ReadOnlyPages(pages));
     const fields = new Map<string, Buffer>();

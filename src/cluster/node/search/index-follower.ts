@@ -16,7 +16,7 @@ import type { IndexRecord } from '../../topology/index-records.ts';
 import type { FeedReader } from '../feed/change-feed.ts';
 import type { Cursor } from '../feed/cursor.ts';
 import type { KeyEvent } from '../feed/key-events.ts';
-import { type Document, DocumentDecoder, selectDocuments } from './documents.ts';
+import { DocumentDecoder, isDocument, type KeyContent, selectDocuments } from './documents.ts';
 import { type FollowerProgress, registrationOf } from './index-consumers.ts';
 import { IndexFile } from './index-file.ts';
 import { IndexedDocuments } from './indexed-documents.ts';
@@ -41,7 +41,7 @@ export interface FollowerOptions {
   /** Fewer changes are read again so quickly that they are not worth a file. */
   readonly savedChangesMin: number;
   /** Throws OUT_OF_MEMORY if the indexes of the node are too large. */
-  checkMemory(): void;
+  readonly checkMemory: () => void;
 }
 
 export class IndexFollower {
@@ -109,9 +109,9 @@ export class IndexFollower {
     visit: (key: string, source?: Source) => Promise<void>,
   ) {
     const { view } = this.#context;
-    await this.#readKeys(keys, (key, document) => {
-      const isLive = document !== undefined && document.expiresAtMs > view.wallMs();
-      return visit(key, isLive ? document.source : undefined);
+    await this.#readKeys(keys, (key, content) => {
+      const isLive = isDocument(content) && content.expiresAtMs > view.wallMs();
+      return visit(key, isLive ? content.source : undefined);
     });
   }
 
@@ -217,12 +217,14 @@ export class IndexFollower {
     if (this.#saved !== undefined) void this.#removeFile();
   }
 
-  readonly #apply = async (key: string, document: Document | undefined): Promise<void> => {
+  readonly #apply = async (key: string, content: KeyContent): Promise<void> => {
     const { counters, steps } = this.#context;
-    if (!(await steps.run(this.#documents.apply(key, document)))) return;
+    const { checkMemory } = this.#options;
+    // The terms of one document can take twenty times its size. An overflow discards the index.
+    if (!(await steps.run(this.#documents.apply(key, content), checkMemory))) return;
     counters.changes += 1;
     this.#unsavedCount += 1;
-    this.#options.checkMemory();
+    checkMemory();
   };
 
   /** The feed reports an expired field only when the leader has removed it. */
@@ -253,8 +255,8 @@ export class IndexFollower {
   async #decode(decoder: DocumentDecoder, event: KeyEvent, visit: DocumentVisitor): Promise<void> {
     if (event.kind === 'pages') return decoder.addPages(event);
     const { steps, view } = this.#context;
-    const document = await steps.run(decoder.decode(event, view.wallMs()), this.#checkActive);
-    await visit(event.key.toString('latin1'), document);
+    const content = await steps.run(decoder.decode(event, view.wallMs()), this.#checkActive);
+    await visit(event.key.toString('latin1'), content);
   }
 
   /**
@@ -344,4 +346,4 @@ export class IndexFollower {
   }
 }
 
-type DocumentVisitor = (key: string, document: Document | undefined) => Promise<void>;
+type DocumentVisitor = (key: string, content: KeyContent) => Promise<void>;

@@ -5,7 +5,7 @@
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import { SearchIndex } from '../../../parts/search/search-index.ts';
-import type { Document } from './documents.ts';
+import { isDocument, type KeyContent } from './documents.ts';
 
 /** The memory of an entry in a map, with its key of a usual length. */
 const EXPIRY_ENTRY_BYTES = 128;
@@ -35,12 +35,16 @@ export class IndexedDocuments {
   }
 
   /** Replaces or removes a document. Returns false if the key was no document, and is none. */
-  *apply(key: string, document: Document | undefined): Steps<boolean> {
+  *apply(key: string, content: KeyContent): Steps<boolean> {
     const wasKnown = this.index.has(key) || this.#fieldExpiries.has(key);
-    if (document === undefined) yield* this.index.delete(key);
-    else yield* this.index.put(key, document.source, document.expiresAtMs);
-    this.setFieldExpiry(key, document?.nextFieldExpiryMs ?? Number.POSITIVE_INFINITY);
-    return wasKnown || document !== undefined;
+    if (isDocument(content)) {
+      yield* this.index.put(key, content.source, content.expiresAtMs);
+      this.setFieldExpiry(key, content.nextFieldExpiryMs);
+      return true;
+    }
+    yield* content === undefined ? this.index.delete(key) : this.index.reject(key, content.reason);
+    this.#fieldExpiries.delete(key);
+    return wasKnown;
   }
 
   setFieldExpiry(key: string, atMs: number): void {

@@ -94,7 +94,7 @@ export class SearchIndexes {
 
   /**
    * Brings an index up to date, or resolves with undefined if it does not exist. `prepare` is
-   * called before the wait, so that a bad query fails at once. Rejects with the errors of
+   * called before the wait, so that a bad query fails early. Rejects with the errors of
    * `prepare`, with OUT_OF_MEMORY and with NO_ANSWER.
    */
   async open<Prepared>(
@@ -103,17 +103,15 @@ export class SearchIndexes {
   ): Promise<OpenedIndex<Prepared> | undefined> {
     for (let record = await this.definitions.find(name); record !== undefined; ) {
       const follower = this.#hold(record);
-      const prepared = prepare(follower.documents.index.definition);
-      const outcome = await follower.catchUp().catch((error: Error) => error);
+      const outcome = await this.#openHeld(follower, prepare).catch((error: Error) => error);
       this.#reportMemory();
-      // The pass has shown this node the latest topology.
       const latest = this.definitions.findKnown(name);
       if (
         latest === record ||
         (latest && formatIndexRecord(latest) === formatIndexRecord(record))
       ) {
         if (outcome instanceof Error) throw outcome;
-        return { index: outcome, prepared, readDocuments: follower.readDocuments.bind(follower) };
+        return outcome;
       }
       record = latest;
     }
@@ -154,6 +152,23 @@ export class SearchIndexes {
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all(this.#listFollowers().map((follower) => follower.close()));
+  }
+
+  /** Shows this node the latest topology, in which the index may have another definition. */
+  async #openHeld<Prepared>(
+    follower: IndexFollower,
+    prepare: (definition: IndexDefinition) => Prepared,
+  ): Promise<OpenedIndex<Prepared>> {
+    let prepared: Prepared;
+    try {
+      prepared = prepare(follower.documents.index.definition);
+    } catch (error) {
+      // The query may name a field that was added while this node was away.
+      await this.definitions.list();
+      throw error;
+    }
+    const index = await follower.catchUp();
+    return { index, prepared, readDocuments: follower.readDocuments.bind(follower) };
   }
 
   #hold(record: IndexRecord): IndexFollower {

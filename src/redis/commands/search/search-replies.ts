@@ -6,7 +6,7 @@ import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import type { ResultPage, Row } from '../../../parts/search/result-page.ts';
 import { formatNumber } from '../../../parts/search/result-values.ts';
 import type { Field, Flag } from '../../../parts/search/schema-field.ts';
-import type { SearchIndex } from '../../../parts/search/search-index.ts';
+import type { IndexingFailures, SearchIndex } from '../../../parts/search/search-index.ts';
 import type { SearchRequest } from '../../../parts/search/search-request.ts';
 import { DEFAULT_STOP_WORDS } from '../../../parts/search/words.ts';
 import { map, type Reply, simple } from '../replies/reply.ts';
@@ -54,12 +54,11 @@ interface Recipient {
   readonly isHttp: boolean;
 }
 
-export interface IndexProgress {
+/** What the user may know of the documents of an index. */
+export interface VisibleContent {
   /** The number of documents that have not expired. */
   readonly documents: number;
-  readonly isIndexing: boolean;
-  /** A share from 0 to 1. */
-  readonly percentIndexed: number;
+  readonly failures: IndexingFailures;
 }
 
 function toBytes(byteString: string): Buffer {
@@ -129,23 +128,24 @@ function formatSortKey({ sortValue }: Row): Reply {
   return toBytes(typeof sortValue === 'number' ? `#${formatNumber(sortValue)}` : `$${sortValue}`);
 }
 
-export function infoReply(index: SearchIndex, progress: IndexProgress, protocol: 2 | 3): Reply {
-  const { definition, failures } = index;
+export function infoReply(index: SearchIndex, content: VisibleContent, protocol: 2 | 3): Reply {
+  const { definition } = index;
+  const { documents, failures } = content;
   const entries: Entry[] = [
     ['index_name', toBytes(definition.name)],
     ['index_options', definition.tuningOptions.map(simple)],
     ['index_definition', describeDefinition(definition)],
     ['attributes', definition.fields.map((field) => describeField(field, protocol))],
-    ['num_docs', progress.documents],
-    ['max_doc_id', index.size],
+    ['num_docs', documents],
+    ['max_doc_id', documents],
     ['num_terms', index.wordCount],
     ['num_records', index.postingCount],
     ['inverted_sz_mb', toDouble((index.memoryBytes - index.vectorBytes) / MEBIBYTE)],
     ['vector_index_sz_mb', toDouble(index.vectorBytes / MEBIBYTE)],
     ...toZeros(UNUSED_FIGURES),
     ['hash_indexing_failures', failures.count],
-    ['indexing', Number(progress.isIndexing)],
-    ['percent_indexed', toDouble(progress.percentIndexed)],
+    ['indexing', 0],
+    ['percent_indexed', toDouble(1)],
     ['gc_stats', toMap(toZeros(UNUSED_GC_FIGURES))],
     ['cursor_stats', toMap(toZeros(UNUSED_CURSOR_FIGURES))],
   ];
@@ -154,8 +154,8 @@ export function infoReply(index: SearchIndex, progress: IndexProgress, protocol:
   }
   const errors = toMap([
     ['indexing failures', failures.count],
-    ['last indexing error', toBytes(failures.lastReason)],
-    ['last indexing error key', toBytes(failures.lastKey)],
+    ['last indexing error', toBytes(failures.last?.reason ?? 'N/A')],
+    ['last indexing error key', toBytes(failures.last?.key ?? 'N/A')],
   ]);
   const memory = toDouble(index.memoryBytes / MEBIBYTE);
   return toMap([...entries, ['total_index_memory_sz_mb', memory], ['Index Errors', errors]]);

@@ -7,7 +7,7 @@ import type { SearchIndexes } from '../../../cluster/node/search/search-indexes.
 import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import { parseDefinition } from '../../../parts/search/definition.ts';
-import { SearchError } from '../../../parts/search/option-reader.ts';
+import { abbreviate, SearchError } from '../../../parts/search/option-reader.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import { parseSearchRequest } from '../../../parts/search/search-request.ts';
 import { withCommand } from '../../../redis/commands/call.ts';
@@ -50,16 +50,16 @@ const NO_KEY_PERMISSION = error(
   'NOPERM this user has no permissions to delete one of the documents of the index',
 );
 
-/** A barrier sees the earlier writes of its pipeline, and none of the later writes. */
+/** A query sees the earlier writes of its pipeline, and none of the later writes. */
 const INDEX_USE: RowTraits = {
   ...KEYLESS,
-  order: 'barrier',
+  order: 'query',
   inTransaction: 'inspection',
   inScript: 'unsupported',
   wholeKeyspaces: 'selected',
 };
-const INDEX_CHANGE: RowTraits = { ...INDEX_USE, inTransaction: 'independent' };
-const INDEX_DROP: RowTraits = { ...INDEX_USE, inTransaction: 'refused' };
+const INDEX_CHANGE: RowTraits = { ...INDEX_USE, order: 'barrier', inTransaction: 'independent' };
+const INDEX_DROP: RowTraits = { ...INDEX_CHANGE, inTransaction: 'refused' };
 
 type SearchHandler = (call: ClientCall, search: SearchIndexes) => Promise<Reply>;
 type SearchRow = Omit<ServerRow, 'keys' | 'run' | 'since'> & { readonly run: SearchHandler };
@@ -172,8 +172,9 @@ async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Rep
 async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const name = indexNameOf(call);
   const [schema, add, ...fields] = call.args.slice(2).map(toByteString);
-  if (`${schema} ${add}`.toUpperCase() !== 'SCHEMA ADD') {
-    return error('ERR FT.ALTER supports only SCHEMA ADD after the name of the index');
+  const action = `${schema} ${add}`;
+  if (action.toUpperCase() !== 'SCHEMA ADD') {
+    throw new SearchError(`ERR FT.ALTER supports only SCHEMA ADD, not ${abbreviate(action)}`);
   }
   await search.definitions.update(name, (words) => {
     if (words === undefined) throw UNKNOWN_INDEX;
@@ -202,8 +203,9 @@ async function dropIndex(call: ClientCall, search: SearchIndexes, deletesDocumen
 /** Looks for the only option of a command. Some clients send an empty argument in its place. */
 function hasOption({ args }: ClientCall, option: string): boolean {
   const words = args.slice(2).filter(({ length }) => length > 0);
-  if (words.every((word) => toByteString(word).toUpperCase() === option)) return words.length > 0;
-  throw new SearchError('Unknown argument');
+  const unknown = words.map(toByteString).find((word) => word.toUpperCase() !== option);
+  if (unknown === undefined) return words.length > 0;
+  throw new SearchError(`Unknown argument \`${abbreviate(unknown)}\``);
 }
 
 async function deleteDocuments(call: ClientCall, index: SearchIndex): Promise<Reply | undefined> {
@@ -251,8 +253,11 @@ async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply>
 async function describeIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const index = await openIndex(call, search);
   const documents = await countDocuments(call, search, index);
-  const progress = { documents, isIndexing: false, percentIndexed: 1 };
-  return infoReply(index, progress, call.session.protocol);
+  // The reason of a failure may quote the document.
+  const { count, last } = index.failures;
+  const isHidden = last !== undefined && findKeyPermission(call, 'read')?.(last.key) === false;
+  const failures = { count, last: isHidden ? undefined : last };
+  return infoReply(index, { documents, failures }, call.session.protocol);
 }
 
 /** Counts the documents that the user may read. */

@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
+import { KvorumError } from '../../../../../src/base/errors.ts';
 import { OWN_RELEASE } from '../../../../../src/base/release.ts';
 import { withoutKeyspace } from '../../../../../src/cluster/topology/keyspace-steps.ts';
 import { findKeyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
@@ -71,6 +72,48 @@ test('a flush drops the indexes of its databases, as in Redis', async () => {
   deepEqual(await find('n3'), []);
   equal(await scenario.send('n2', 'FLUSHALL'), 'OK');
   deepEqual([await listIn(0), await listIn(1)], [[], []]);
+});
+
+test('a flush in a script or a transaction drops them too, in its position', async () => {
+  const { scenario, cluster, find } = await beginSearch();
+  for (const name of cluster.names) {
+    equal(await scenario.send(name, 'EVAL', "redis.call('FLUSHALL') return 1", 0), 1);
+    deepEqual(await scenario.send('n3', 'FT._LIST'), []);
+    const write = ['HSET', 'doc:3', 'color', 'red'];
+    const commands = [['MULTI'], CREATE, ['FLUSHDB'], CREATE, write, ['EXEC']];
+    deepEqual(await scenario.sendAll(name, commands), ['OK', 'OK', 'OK', 1]);
+    deepEqual(await find('n3'), ['doc:3']);
+  }
+});
+
+test('a committed flush keeps its reply if the indexes cannot be dropped', async (t) => {
+  const { scenario, nodeOf, find } = await beginSearch();
+  const undecided = new KvorumError('INDETERMINATE', 'too few voters agreed', 'Try again.');
+  const { definitions } = nodeOf('n1').search;
+  const { mock } = t.mock.method(definitions, 'dropAllIn', () => Promise.reject(undecided));
+  equal(await scenario.send('n1', 'EVAL', "redis.call('FLUSHDB') return 1", 0), 1);
+  equal(mock.callCount(), 1);
+  deepEqual(await find('n2'), []);
+});
+
+test('a node that has missed FT.ALTER does not call the new field unknown', async () => {
+  const { scenario, world, nodeOf, find } = await beginSearch();
+  await find('n3');
+  world.network.isolate('n3');
+  await world.runUntil(() => nodeOf('n1').metrics().membersAlive === 2);
+  equal(await scenario.send('n1', 'FT.ALTER', 'docs', 'SCHEMA', 'ADD', 'shape', 'TAG'), 'OK');
+  const query = [...queryOf('@shape:{round}'), 'DIALECT', 2];
+  match(await scenario.errorOf('n3', ...query), /\[NO_ANSWER\]$/);
+  world.network.rejoin('n3');
+  await scenario.waitForMembers();
+  deepEqual(await scenario.send('n3', ...query), [0]);
+});
+
+test('an unknown option of a change is refused by name', async () => {
+  const { scenario } = await beginSearch();
+  match(await scenario.errorOf('n1', 'FT.DROPINDEX', 'docs', 'FORCE'), /FORCE/);
+  const alter = 'FT.ALTER docs SKIPINITIALSCAN SCHEMA ADD shape TAG'.split(' ');
+  match(await scenario.errorOf('n1', ...alter), /SKIPINITIALSCAN/);
 });
 
 test('after SWAPDB, an index covers the keys that its database has received', async () => {

@@ -1,6 +1,6 @@
 // What a query sees: every acknowledged write, and no key that is gone or forbidden.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { createFields, type SourceKey } from '../../../../cluster/load-batches.ts';
 import { ReplyError } from '../../../../cluster/redis-client.ts';
@@ -58,6 +58,73 @@ test('concurrent queries share a pass', async () => {
   const queries = Array.from({ length: 50 }, () => cluster.connect('n1').send(...queryOf('*')));
   for (const reply of await world.settle(Promise.all(queries))) equal(keysOf(reply).length, 2);
   ok(figuresOf('n1').passes - passes <= 5, `${figuresOf('n1').passes - passes} passes`);
+});
+
+test('the pipelined queries of one connection share passes', async () => {
+  const { cluster, world, figuresOf, find } = await beginSearch();
+  await find('n1');
+  const { passes } = figuresOf('n1');
+  const queries = Array.from({ length: 50 }, (_, at) => queryOf(`@size:[0 ${at % 3}]`));
+  const replies = await world.settle(cluster.connect('n1').sendTogether(queries));
+  for (const [at, reply] of replies.entries()) equal(keysOf(reply).length, at % 3);
+  ok(figuresOf('n1').passes - passes <= 10, `${figuresOf('n1').passes - passes} passes`);
+});
+
+test('a query follows every way in which a key comes and goes', async () => {
+  const { scenario, find } = await beginSearch();
+  equal(await scenario.send('n1', 'COPY', 'doc:1', 'other'), 1);
+  const steps: [command: string, keys: string][] = [
+    ['RENAME doc:1 doc:3', 'doc:2 doc:3'],
+    ['RENAME other doc:4', 'doc:2 doc:3 doc:4'],
+    ['RENAME doc:4 other', 'doc:2 doc:3'],
+    ['COPY other doc:5', 'doc:2 doc:3 doc:5'],
+    ['MOVE doc:5 1', 'doc:2 doc:3'],
+    ['SWAPDB 0 1', 'doc:5'],
+    ['SWAPDB 0 1', 'doc:2 doc:3'],
+    ['JSON.SET json $ {}', 'doc:2 doc:3'],
+    ['RENAME json doc:3', 'doc:2'],
+    ['COPY other doc:3 REPLACE', 'doc:2 doc:3'],
+    ['HDEL doc:3 color size', 'doc:2'],
+    ['COPY other doc:6', 'doc:2 doc:6'],
+    ['PEXPIREAT doc:2 1', 'doc:6'],
+  ];
+  for (const [command, keys] of steps) {
+    const reply = await scenario.send('n1', ...command.split(' '));
+    ok(!(reply instanceof ReplyError), `${command}: ${JSON.stringify(reply)}`);
+    for (const name of ['n2', 'n3']) deepEqual(await find(name), keys.split(' '), command);
+  }
+});
+
+test('a query finds no evicted key', async () => {
+  const { scenario, world, find, fill } = await beginSearch();
+  await fill(40, 3_000);
+  equal((await find('n2')).length, 42);
+  await scenario.send(
+    'n1',
+    'CONFIG',
+    'SET',
+    'maxmemory',
+    60_000,
+    'maxmemory-policy',
+    'allkeys-lru',
+  );
+  await world.runFor(3_000);
+  const kept = [await scenario.send('n1', 'KEYS', '*')].flat().sort();
+  ok(kept.length > 0 && kept.length < 42, `${kept.length} keys`);
+  deepEqual(await find('n2'), kept);
+});
+
+test('FT.INFO shows a failed document only to a user that may read it', async () => {
+  const { scenario } = await beginSearch();
+  await scenario.send('n1', 'HSET', 'doc:secret', 'size', 'hidden');
+  await scenario.send('n1', 'ACL', 'SETUSER', 'ann', 'on', 'nopass', '+@search', '~doc:2');
+  match(JSON.stringify(await scenario.send('n2', 'FT.INFO', 'docs')), /doc:secret/);
+  const info = await scenario.sendAll('n2', [
+    ['AUTH', 'ann', 'any'],
+    ['FT.INFO', 'docs'],
+  ]);
+  match(JSON.stringify(info), /"num_docs",1,"max_doc_id",1,/);
+  doesNotMatch(JSON.stringify(info), /secret|hidden/);
 });
 
 test('keys and fields leave the results at their expiry, before the feed reports it', async () => {

@@ -139,3 +139,15 @@ test('the indexes of the nodes do not count among the 256 consumers', async () =
   deepEqual(await find('n1'), ['doc:1', 'doc:2']);
   equal(consumers.list().length, 257);
 });
+
+test('a hash that outgrows the limit leaves the index, and counts as a failure', async () => {
+  const { scenario, find } = await beginSearch();
+  deepEqual(await find('n2'), ['doc:1', 'doc:2']);
+  const padding = Buffer.alloc(3 * 1024 * 1024);
+  for (let at = 0; at < 11; at++) equal(await scenario.send('n1', 'HSET', 'doc:1', at, padding), 1);
+  deepEqual(await find('n2'), ['doc:2']);
+  const info = JSON.stringify(await scenario.send('n2', 'FT.INFO', 'docs'));
+  match(info, /"hash_indexing_failures",[1-9].*the hash has more than.*"doc:1"/);
+  equal(await scenario.send('n1', 'HDEL', 'doc:1', 0), 1);
+  deepEqual(await find('n2'), ['doc:1', 'doc:2']);
+});

@@ -3,6 +3,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseIndexFileName } from '../../../../../src/cluster/node/search/index-file.ts';
+import { StepRunner } from '../../../../../src/cluster/node/search/search-context.ts';
 import { CostScenario } from '../../../../scenarios/test-cost-scenario.ts';
 import {
   beginSearch,
@@ -141,4 +142,19 @@ test('an index that outgrows its memory fails with advice, and the node serves o
   equal(keysOf(await scenario.sendAll('n2', [queryOf('*', 'large')])).length, 10);
   const { search = 0 } = nodeOf('n2').metrics().engine.memoryByPart;
   ok(search > 10 * 4 * 8192, `the budget counts ${search} bytes`);
+});
+
+test('the memory limit stops the indexing of one document with many terms', async (t) => {
+  const storage = { memoryBytes: 6 * 1024 * 1024 };
+  const { scenario, figuresOf } = await beginSearch(3, { storage });
+  // Computations take no simulated time. Without a new slice, each step is followed by a pause.
+  let peakBytes = 0;
+  t.mock.method(StepRunner.prototype, 'takeTurn', async () => {
+    peakBytes = Math.max(peakBytes, figuresOf('n2').memoryBytes);
+  });
+  const tags = Array.from({ length: 50_000 }, (_, at) => at).join();
+  equal(await scenario.send('n1', 'HSET', 'doc:3', 'color', tags), 1);
+  match(await scenario.errorOf('n2', ...queryOf('*')), /^OOM /);
+  const { memoryBytesMax } = figuresOf('n2');
+  ok(peakBytes > memoryBytesMax && peakBytes < 1.5 * memoryBytesMax, `${peakBytes} bytes`);
 });
