@@ -121,6 +121,33 @@ test('a tour of the console', requires('chromium'), async (t) => {
     equal(await stored('EXISTS', 'x'), '0');
   });
 
+  await t.test('a JSON document is created, and edited without loss', async () => {
+    await go('data/default');
+    await see('keys in default');
+    const text = '{"2":9007199254740993,"1":[1.0,"<b>"],"__proto__":false}';
+    await fill('New key', { Name: 'doc', Type: 'json', Document: text }, 'Create');
+    await see('per replica');
+    await redis.send('EXPIRE', 'doc', '5000');
+    await browser.type('Value', (await browser.field('Value')).replace('false', 'true'));
+    await browser.click('Save');
+    await see('Saved');
+    equal(await stored('JSON.GET', 'doc'), text.replace('false', 'true'));
+    ok(Number(await redis.send('TTL', 'doc')) > 0);
+  });
+
+  await t.test('a JSON document survives an invalid edit and an outdated edit', async () => {
+    await redis.send('JSON.SET', 'draft', '$', '[1]');
+    await openKey('draft');
+    await browser.type('Value', '[1,]');
+    await browser.click('Save');
+    await see('Trailing comma at line 1 column 4.');
+    await redis.send('JSON.ARRAPPEND', 'draft', '$', '2');
+    await browser.type('Value', '[3]');
+    await browser.click('Save');
+    await see('Another client has changed');
+    equal(await stored('JSON.GET', 'draft'), '[1,2]');
+  });
+
   await t.test('pages through a list, and refuses an edit after it has shifted', async () => {
     await redis.send('RPUSH', 'jobs', ...Array.from({ length: 2_000 }, (_, at) => `job ${at}`));
     await openKey('jobs');

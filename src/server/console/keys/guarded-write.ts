@@ -5,11 +5,15 @@ import { NodeError } from '../api/node-api.ts';
 import { type Command, runAtomically, runCommand, runCommands } from '../api/redis.ts';
 import { base64Of } from '../text/value-text.ts';
 
-/** The arguments are the expected reply, then each command as its length and its words. */
+/**
+ * The arguments are the expected reply, then each command as its length and its words. An error is
+ * returned, because a raised error would also name the script.
+ */
 const SCRIPT = `local at = 2
 while at <= #ARGV do
   local isCheck, length = at == 2, tonumber(ARGV[at])
-  local reply = redis.call(unpack(ARGV, at + 1, at + length))
+  local reply = redis.pcall(unpack(ARGV, at + 1, at + length))
+  if type(reply) == 'table' and reply.err then return reply end
   if isCheck and reply ~= ARGV[1] then return 0 end
   at = at + length + 1
 end
