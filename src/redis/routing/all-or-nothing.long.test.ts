@@ -29,7 +29,7 @@ async function transact(client: TestConnection, ...lines: readonly string[]): Pr
 /** The commands that a transaction rejects. Every other command must run. */
 const REJECTED = [
   ...['acl|deluser', 'acl|load', 'acl|setuser', 'auth', 'bgrewriteaof', 'bgsave'],
-  ...['client|caching', 'client|tracking'],
+  ...['client|caching', 'client|tracking', 'ft.drop', 'ft.dropindex'],
   ...['function|delete', 'function|flush', 'function|load', 'function|restore'],
   ...['kv.cluster', 'kv.del', 'kv.explain', 'kv.get', 'kv.http', 'kv.keyspaces', 'kv.put'],
   ...['kv.scan', 'psubscribe', 'punsubscribe', 'save', 'ssubscribe', 'subscribe'],
@@ -125,7 +125,7 @@ test('every command runs in its place in a transaction, or nothing runs', async 
   deepEqual([...rejected].sort(), REJECTED);
   deepEqual([...aborted].sort(), [
     ...['cluster|countkeysinslot', 'cluster|getkeysinslot', 'copy', 'debug', 'eval'],
-    ...['move', 'select'],
+    ...['ft.info', 'ft.search', 'move', 'select'],
   ]);
 });
 
