@@ -113,7 +113,7 @@ export class LoadWorkload {
       running.length !== this.#firstNodes.length;
     for (const [key, states] of this.#allowed) {
       const holders = this.#cluster.holders(`${this.#keyspace.number}/${key}`);
-      const keepsTombstones = !hasMoved && holders.some(hasLease) && !this.#keyspace.isLinearizable;
+      const keepsTombstones = !hasMoved && holders.some(hasLease);
       if (states.includes('absent') && !keepsTombstones) {
         this.#allowed.set(key, [...states, 'loaded']);
       }

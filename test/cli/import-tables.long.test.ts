@@ -252,6 +252,13 @@ test('a user needs no further rights, and loads only what it may write', async (
   batch.addChunk({ ...chunk, key: Buffer.from('other') });
   equal((await post('writer', batches, batch.take())).status, 403);
   equal((await post('writer', batches, Buffer.from('no batch'))).status, 400);
+  equal(await redis.send('CONFIG', 'SET', 'maxmemory', '1'), 'OK');
+  try {
+    batch.addStrings(Buffer.from('other'), [{ value: Buffer.from('text'), expiresAt: 0 }]);
+    equal((await post('writer', batches, batch.take())).status, 507);
+  } finally {
+    await redis.send('CONFIG', 'SET', 'maxmemory', '0');
+  }
   equal(await redis.send('EXISTS', 'other'), 0);
 });
 

@@ -8,7 +8,7 @@ const BegunLoad = Type.Object({
   name: text('The name of the keyspace.'),
   keys: integer('The keys that the keyspace has on its fullest node.'),
   fromSlot: integer('All slots from this slot on are empty.'),
-  sizeLimitBytes: integer('The size limit of the keyspace, or 0. A load does not check it.'),
+  sizeLimitBytes: integer('The size limit of the keyspace, or 0. A batch may exceed it.'),
   usedBytes: number('What counts toward that limit.'),
   acceptsStoredFormats: boolean('Whether the user may send pages and the items of backups.'),
 });

@@ -37,6 +37,7 @@ import {
   selectRestoredValues,
 } from '../restore/restore-counts.ts';
 import {
+  BATCH_KEYS_MAX,
   type BatchEntry,
   type BatchResult,
   type LoadException,
@@ -182,6 +183,7 @@ class BatchBuilder {
   #endKey(exception: LoadException | undefined): void {
     if (exception !== undefined) this.#exceptions.push([this.#index, exception]);
     this.#index += 1;
+    if (this.#index > BATCH_KEYS_MAX) throw badBytes(`a batch has over ${BATCH_KEYS_MAX} keys`);
   }
 
   #addEntry(entry: BatchEntry): void {

@@ -6,7 +6,8 @@
 //   4. keys    each holder that has the pages adds a table with the keys
 //
 // Each step waits for all live holders, so that they stay equal, and needs W of the primaries and a
-// majority. So a head is never visible before a majority has its pages.
+// majority. So a head is never visible before a majority has its pages. The coordinator adds its
+// heads last: if it were cut off as their only holder, the others would free their pages.
 //
 // A collection that spans batches has its pages in tables too, but its anchor and its head go
 // through the leader, which knows whether the sweeper has freed the earlier pages meanwhile.
@@ -36,8 +37,8 @@ import type { BatchResult, LoadException } from './load-batch.ts';
 import { BATCH_MS_MAX, type LoadLink } from './load-link.ts';
 import { findMissingCopies, listHolders } from './load-quorum.ts';
 import type { Records } from './load-records.ts';
-import type { LoadReplica, ParcelOfRecords } from './load-replica.ts';
-import type { Stamp } from './load-stamp.ts';
+import type { LoadReplica, ParcelOfRecords, StoreRequest } from './load-replica.ts';
+import { combineFoundKeys, NO_PRESENT_KEYS, type Stamp } from './load-stamp.ts';
 
 /** The sweeper keeps the pages of a batch for this long, because their heads may still follow. */
 export const PAGES_KEPT_MS = BATCH_MS_MAX + 60_000;
@@ -130,23 +131,35 @@ export class BatchCoordinator {
       const pages = pageRecords && (await this.#send(pageRecords));
       const keys = keyRecords && (await this.#send(keyRecords));
       const dot = await this.#takeDots(siblingsMax);
-      const stamp: Stamp = { dot, time, watermarks: this.#listWatermarks(), present: [] };
-      const present = keys ? await this.#step((at) => replicas.find(at, { ...keys, time })) : [];
+      const watermarks = this.#listWatermarks();
+      const stamp: Stamp = { dot, time, watermarks, present: NO_PRESENT_KEYS };
+      const found = keys ? await this.#step((at) => replicas.find(at, { ...keys, time })) : [];
+      const present = combineFoundKeys(found);
       if (pages !== undefined) {
         const request = { ...pages, stamp, arePages: true, deadlineMs };
         await this.#step((member) => replicas.store(member, request));
       }
       if (keys === undefined) return new Set();
       const request = { ...keys, stamp: { ...stamp, present }, arePages: false, deadlineMs };
-      const overtaken = await this.#step((member) => replicas.store(member, request));
+      const overtaken = await this.#storeKeys(request, pages !== undefined);
       this.#refuseFlushed(dot);
-      return new Set([...present.flatMap(({ kept }) => kept), ...overtaken.flat()]);
+      return new Set([...present.kept, ...overtaken]);
     } finally {
       release();
       for (const parcel of this.#parcels) {
         for (const member of this.#holders) link.dropParcel(member, parcel);
       }
     }
+  }
+
+  /** Resolves with the indexes of the keys that clients have written since they were looked for. */
+  async #storeKeys(request: StoreRequest, hasPages: boolean): Promise<number[]> {
+    const { store } = this.#dependencies.replicas;
+    if (!hasPages) return (await this.#step((member) => store(member, request))).flat();
+    const { self } = this.#context.view;
+    const others = await this.#step(async (at) => (at === self ? [] : await store(at, request)));
+    const own = await this.#step(async (at) => (at === self ? await store(at, request) : []));
+    return [...others, ...own].flat();
   }
 
   async #send({ bytes, outline }: Records): Promise<ParcelOfRecords> {

@@ -23,6 +23,9 @@ import { slotOf } from '../../../dynamo/ring/slot.ts';
 export const BATCH_TARGET = { bytes: 16 * 1024 * 1024, keys: 100_000 } as const;
 /** The target, and one more key with the largest values. */
 export const BATCH_BYTES_MAX = 40 * 1024 * 1024;
+/** A node holds an object for each key and each string, however few bytes they have. */
+export const BATCH_KEYS_MAX = 500_000;
+const ENTRY_STRINGS_MAX = 100_000;
 /** A collection with a larger payload is sent in chunks. */
 export const PAYLOAD_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -181,6 +184,7 @@ export function readEntry(r: ByteReader): BatchEntry {
   const key = r.bytes();
   const count = r.varint();
   if (count === 0) return { key, expiresAt: r.varint(), version: r.u8(), payload: r.bytes() };
+  if (count > ENTRY_STRINGS_MAX) throw badBytes(`a key has ${count} values`);
   const strings: LoadedString[] = [];
   while (strings.length < count) strings.push({ expiresAt: r.varint(), value: r.bytes() });
   return { key, strings };

@@ -25,7 +25,7 @@ import type { TransferRange } from '../../../parts/storage/table-transfer.ts';
 import type { LoadLink, RemoteStep } from './load-link.ts';
 import { type RecordsOutline, RecordsReader, rangeOfRecords } from './load-records.ts';
 import {
-  type PresentKeys,
+  type FoundKeys,
   PresentKeysCollector,
   type Stamp,
   type StampedRecords,
@@ -58,7 +58,7 @@ export interface LoadRules extends StampedRecords, SendRules, ReceiveRules {
 }
 
 export class LoadReplica {
-  readonly find: RemoteStep<FindRequest, PresentKeys>;
+  readonly find: RemoteStep<FindRequest, FoundKeys>;
   /** Resolves with the indexes of the keys that clients have written since find(). */
   readonly store: RemoteStep<StoreRequest, readonly number[]>;
   readonly #context: ReplicationContext;
@@ -76,8 +76,8 @@ export class LoadReplica {
     this.#isClosed = true;
   }
 
-  async #find({ keyspace, outline, parcel, time }: FindRequest): Promise<PresentKeys> {
-    const { budget, engine, view } = this.#context;
+  async #find({ keyspace, outline, parcel, time }: FindRequest): Promise<FoundKeys> {
+    const { budget, engine, view, watermarks } = this.#context;
     const records = new RecordsReader(this.#link.openParcel(parcel));
     const present = new PresentKeysCollector(view.keyspace(keyspace), {
       time,
@@ -86,7 +86,8 @@ export class LoadReplica {
     for await (const entries of scanRange(engine, rangeOfRecords(keyspace, outline))) {
       for (const entry of entries) {
         if (!records.seek(entry)) continue;
-        present.add(records.index, readVersion(new ByteReader(entry.value)));
+        const version = readVersion(new ByteReader(entry.value));
+        present.add(records.index, version, watermarks.watermarkOf(entry));
       }
       await budget.turn('backup');
     }

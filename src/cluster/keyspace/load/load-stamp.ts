@@ -6,7 +6,10 @@
 // - The times lie in a span that ended before the load began, and the origin precedes that of any
 //   write since (causality/origin.ts). So a client's write wins, even if it has not seen the value.
 // - A key that has an entry is left out, unless the entry was dead before the load, or comes from
-//   an earlier attempt of the batch. The loaded value then supersedes the entry.
+//   an earlier attempt of the batch. The loaded value then supersedes the entry, and also the value
+//   on a replica that has missed the delete.
+// - In a linearizable keyspace, times do not tell when a key was deleted. A load therefore begins
+//   there only if all deleted keys are purged, and takes every later entry for that of a client.
 
 import type { Slot } from '../../../base/ids.ts';
 import type { Dot } from '../../../dynamo/causality/dot.ts';
@@ -23,6 +26,8 @@ import {
 import { hasLiveSibling, type ObjectVersion } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
 import {
+  covers,
+  descends,
   EMPTY_VECTOR,
   mergeVectors,
   type VersionVector,
@@ -50,6 +55,14 @@ export interface PresentKeys {
   readonly superseded: readonly (Predecessor & { readonly indexes: readonly number[] })[];
 }
 
+/** What one replica has of the keys of a batch. */
+export interface FoundKeys extends PresentKeys {
+  /** The values from before the load. They are kept unless another replica has their deletes. */
+  readonly earlier: readonly (readonly [index: number, context: VersionVector])[];
+}
+
+export const NO_PRESENT_KEYS: PresentKeys = { kept: [], superseded: [] };
+
 export interface Stamp {
   /** The last of as many consecutive dots as a key has values. */
   readonly dot: Dot;
@@ -57,8 +70,7 @@ export interface Stamp {
   readonly time: HybridTime;
   /** Each watermark applies from its slot on. */
   readonly watermarks: readonly (readonly [Slot, VersionVector])[];
-  /** What each replica has reported. */
-  readonly present: readonly PresentKeys[];
+  readonly present: PresentKeys;
 }
 
 export interface StampedRecords {
@@ -83,7 +95,8 @@ export class PresentKeysCollector {
   readonly #loadTime: HybridTime;
   readonly #nowMs: number;
   readonly #kept: number[] = [];
-  readonly #superseded = new Map<string, Predecessor & { readonly indexes: number[] }>();
+  readonly #earlier: [number, VersionVector][] = [];
+  readonly #superseded = new Map<number, Predecessor>();
 
   constructor(keyspace: Keyspace, { time, nowMs }: { time: HybridTime; nowMs: number }) {
     this.#keyspace = keyspace;
@@ -91,29 +104,38 @@ export class PresentKeysCollector {
     this.#nowMs = nowMs;
   }
 
-  get keys(): PresentKeys {
-    return { kept: this.#kept, superseded: [...this.#superseded.values()] };
+  get keys(): FoundKeys {
+    const superseded = groupPredecessors(this.#superseded);
+    return { kept: this.#kept, earlier: this.#earlier, superseded };
   }
 
-  add(index: number, version: ObjectVersion): void {
+  /** `watermark` is that of the key's slot. */
+  add(index: number, version: ObjectVersion, watermark: VersionVector): void {
     const { context, siblings } = version;
     const firstTime = firstTimeOf(this.#keyspace, this.#loadTime);
     const own = siblings.filter(({ time }) => time >= firstTime && time < firstTime + TIME_SPAN);
     const others = { context, siblings: siblings.filter((each) => !own.includes(each)) };
-    // Positions do not tell when a key was deleted, so there a load writes every dead key.
-    const isLater =
-      !this.#keyspace.isLinearizable && others.siblings.some(({ time }) => time > firstTime);
-    if (isLater || hasLiveSibling(others, this.#nowMs)) {
-      this.#kept.push(index);
-      return;
+    const isLater = others.siblings.some(({ dot, time }) => {
+      return this.#keyspace.isLinearizable ? !covers(watermark, dot) : time > firstTime;
+    });
+    if (isLater) this.#kept.push(index);
+    else if (hasLiveSibling(others, this.#nowMs)) this.#earlier.push([index, context]);
+    else {
+      const origin = siblings.map(originOf).reduce(laterOrigin, NO_ORIGIN);
+      const time = Math.max(0, ...own.map((each) => each.time));
+      this.#superseded.set(index, { context, origin, time });
     }
-    const origin = siblings.map(originOf).reduce(laterOrigin, NO_ORIGIN);
-    const predecessor = { context, origin, time: Math.max(0, ...own.map(({ time }) => time)) };
-    const name = JSON.stringify(predecessor);
-    const group = this.#superseded.get(name) ?? { ...predecessor, indexes: [] };
-    this.#superseded.set(name, group);
-    group.indexes.push(index);
   }
+}
+
+/** Decides from the reports of all replicas which keys are left out. */
+export function combineFoundKeys(reports: readonly FoundKeys[]): PresentKeys {
+  const kept = new Set(reports.flatMap((report) => report.kept));
+  const predecessors = mergePredecessors(reports);
+  for (const [index, context] of reports.flatMap(({ earlier }) => earlier)) {
+    if (!descends(predecessors.get(index)?.context ?? EMPTY_VECTOR, context)) kept.add(index);
+  }
+  return { kept: [...kept], superseded: groupPredecessors(predecessors) };
 }
 
 /** Yields the table key and the encoded object of each record that is not left out. */
@@ -122,8 +144,8 @@ export function* stampRecords(
   { arePages, keyspace, stamp }: StampedRecords,
 ): Generator<readonly [tableKey: Buffer, object: Buffer], void> {
   const { dot, present, watermarks } = stamp;
-  const kept = new Set(present.flatMap((each) => each.kept));
-  const predecessors = mergePredecessors(present);
+  const kept = new Set(present.kept);
+  const predecessors = mergePredecessors([present]);
   const firstTime = firstTimeOf(keyspace, stamp.time);
   const hasOrigins = !arePages && !keyspace.isLinearizable && keyspace.conflictRule !== 'merge';
   const origin = { time: Math.max(0, stamp.time - ORIGIN_AGE), node: NO_NODE };
@@ -157,6 +179,18 @@ export function* stampRecords(
     });
     yield [createTableKey(keyspace, slot, reader.key), object];
   }
+}
+
+/** The keys of an earlier attempt have the same predecessor, which is sent only once. */
+function groupPredecessors(byIndex: ReadonlyMap<number, Predecessor>): PresentKeys['superseded'] {
+  const groups = new Map<string, Predecessor & { readonly indexes: number[] }>();
+  for (const [index, predecessor] of byIndex) {
+    const name = JSON.stringify(predecessor);
+    const group = groups.get(name) ?? { ...predecessor, indexes: [] };
+    groups.set(name, group);
+    group.indexes.push(index);
+  }
+  return [...groups.values()];
 }
 
 function mergePredecessors(present: readonly PresentKeys[]): Map<number, Predecessor> {

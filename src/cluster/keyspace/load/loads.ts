@@ -84,7 +84,7 @@ export class Loads {
   readonly #dependencies: LoadsDependencies;
   readonly #link: LoadLink;
   readonly #replicas: LoadReplica;
-  readonly #survey: RemoteStep<KeyspaceNumber, Occupation>;
+  readonly #survey: RemoteStep<KeyspaceNumber, Occupation & { hasDeadKeys: boolean }>;
   readonly #setLease: RemoteStep<Lease, void>;
   readonly #coordinate: RemoteStep<CoordinatedBatch, BatchResult>;
   #batchCount = 0;
@@ -97,7 +97,7 @@ export class Loads {
     this.#link = link;
     this.#replicas = replicas;
     this.#survey = link.defineStep('survey', (keyspace: KeyspaceNumber) => {
-      return this.#readOccupation(keyspace);
+      return { ...this.#readOccupation(keyspace), hasDeadKeys: this.#hasDeadKeys(keyspace) };
     });
     this.#setLease = link.defineStep('lease', ({ isRunning, keyspace, time }: Lease) => {
       if (isRunning) context.replica.loads.renew(keyspace, time);
@@ -124,6 +124,10 @@ export class Loads {
     const reports = await this.#askLiveMembers((member) => this.#survey(member, keyspace));
     const shortage = findMissingCopies(view, { keyspace, ...ALL_SLOTS }, [...reports.keys()]);
     if (shortage !== undefined) return { refusal: shortage.message };
+    const hasDeadKeys = reports.values().some((report) => report.hasDeadKeys);
+    if (hasDeadKeys && view.keyspace(keyspace).isLinearizable) {
+      return { refusal: 'the linearizable keyspace has deleted keys that are not purged yet' };
+    }
     // The responses have brought the times of all earlier writes.
     const time = chooseLoadTime(replica.hybridClock.next());
     replica.hybridClock.observe(time);
@@ -205,6 +209,15 @@ export class Loads {
     let fromSlot = keys === 0 ? 0 : SLOT_COUNT;
     while (fromSlot > 0 && engine.countOf(keyspace, (fromSlot - 1) as Slot) === 0) fromSlot -= 1;
     return { keys, fromSlot };
+  }
+
+  #hasDeadKeys(keyspace: KeyspaceNumber): boolean {
+    const { dead, engine, view } = this.#context;
+    const words = engine.digests(keyspace)?.words;
+    // After a start, the index assumes dead keys even in empty slots.
+    return dead.allIn(keyspace).some(({ deadFromMs, slot }) => {
+      return deadFromMs <= view.wallMs() && Boolean(words?.[2 * slot] || words?.[2 * slot + 1]);
+    });
   }
 
   /** Resolves with the results of the members that respond. */

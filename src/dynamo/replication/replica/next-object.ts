@@ -1,6 +1,7 @@
 // Builds the object that results from a write. A coordinator calls this under the key lock with its
 // own dots, and the leader of a log with positions as dots.
 
+import { isIncrement } from '../../causality/counter.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { encodeObject, hasOrigins } from '../../causality/object-format.ts';
@@ -8,10 +9,11 @@ import { originOf } from '../../causality/origin.ts';
 import { limitPosition, positionIn } from '../../causality/position.ts';
 import { liveSiblings, writeSibling } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { successorOf, type WriteOrder } from '../../causality/successor.ts';
+import { type SuccessorOptions, successorOf, type WriteOrder } from '../../causality/successor.ts';
 import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import { checkObjectGrowth, type Decision, type ObjectSize } from './change.ts';
+import type { RunningLoads } from './recovery/running-loads.ts';
 
 const NO_VALUE = Buffer.alloc(0);
 
@@ -35,6 +37,8 @@ export interface NextObjectOptions {
   /** See unhiddenSiblings(). */
   readonly isExclusive?: boolean | undefined;
   readonly purgedTime: HybridTime;
+  /** Needed only for increments. */
+  readonly loads?: RunningLoads;
   readonly nowMs: number;
 }
 
@@ -87,7 +91,10 @@ export function nextObject(
   };
   const keepsLatest = keyspace.conflictRule === 'latest';
   const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
-  const sibling = successorOf(known, write, successor);
+  const startsCounter = mayCount && decision.previous === undefined && isIncrement(effect);
+  const mayMeetTable = startsCounter && options.loads?.isHeld(keyspace.number);
+  const base = mayMeetTable ? withDeletedBase(known, write, successor) : known;
+  const sibling = successorOf(base, write, successor);
   // With `latest`, the writer counts as having seen only this copy: keepLatest explains why. A
   // client's context must never cover logged writes that are still to come.
   const seen = keepsLatest
@@ -95,6 +102,16 @@ export function nextObject(
     : limitPosition(decision.seen, positionIn(known.context));
   const object = applyConflictRule(keyspace, writeSibling(kept, seen, sibling));
   return { dot, object };
+}
+
+/**
+ * Returns the object as if a delete had come just before `write`. A counter that starts during a
+ * load gets that delete as its base, because a table that is on its way would otherwise supply it.
+ */
+function withDeletedBase(known: StoredObject, write: Sibling, options: SuccessorOptions) {
+  const deletion = { ...write, isTombstone: true, value: NO_VALUE, expiresAt: 0 };
+  const tombstone = successorOf(known, deletion, { ...options, effect: 'replace' });
+  return { context: known.context, siblings: [tombstone] };
 }
 
 /** Encodes the result of a client's write. Throws the errors of checkObjectGrowth(). */

@@ -46,6 +46,7 @@ import {
 } from './next-object.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
+import type { RunningLoads } from './recovery/running-loads.ts';
 import type { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
 import type { StaleWrites } from './stale-writes.ts';
@@ -84,6 +85,7 @@ export interface VersionOptions {
 
 interface ReplicaParts {
   readonly hybridClock: ReplicaClock;
+  readonly loads: RunningLoads;
   readonly staleWrites: StaleWrites;
   readonly writtenSlots: WrittenSlots;
 }
@@ -105,6 +107,7 @@ export class WriteBuilder {
   readonly #actor: OwnActor;
   readonly #watermarks: PurgeWatermarks;
   readonly #clock: ReplicaClock;
+  readonly #loads: RunningLoads;
   readonly #staleWrites: StaleWrites;
   readonly #writtenSlots: WrittenSlots;
   readonly #author: Author = {
@@ -114,11 +117,13 @@ export class WriteBuilder {
   /** Gives the successor of a version the smallest time that follows that version. */
   readonly #successorAuthor: Author = { nextDot: this.#author.nextDot, nextTime: () => 0 };
 
-  constructor(context: ReplicaContext, { hybridClock, staleWrites, writtenSlots }: ReplicaParts) {
+  constructor(context: ReplicaContext, parts: ReplicaParts) {
+    const { hybridClock, loads, staleWrites, writtenSlots } = parts;
     this.#view = context.view;
     this.#actor = context.actor;
     this.#watermarks = context.watermarks;
     this.#clock = hybridClock;
+    this.#loads = loads;
     this.#staleWrites = staleWrites;
     this.#writtenSlots = writtenSlots;
   }
@@ -182,6 +187,7 @@ export class WriteBuilder {
       mayCount,
       isExclusive: options.isExclusive,
       purgedTime,
+      loads: this.#loads,
       nowMs: this.#view.wallMs(),
     });
     if (yieldsToLeader) for (const { time } of object.siblings) this.#clock.observe(time);

@@ -82,7 +82,9 @@ export function loadChunk(keys: BatchKeys, slot: Slot, task: Load): boolean {
   const { chunk, time } = task;
   const { isFirst, isLast, key, pages, value } = chunk;
   const keyspace = keys.writeSet.keyspace.number;
-  if (!mayLoadOver(keys.objectOf(slot, key), task, keys.writeSet)) return false;
+  const present = keys.objectOf(slot, key);
+  if (!mayLoadOver(present, task, keys.writeSet) || isDeletedDuringLoad(present, task, keys))
+    return false;
   const id = isFirst && pages.length === 0 ? NO_PAGES : idOfLoadedChunk(chunk, time);
   if (id !== NO_PAGES) {
     const anchor = keys.pages.read({ slot, id, page: ANCHOR });
@@ -114,6 +116,13 @@ export function mayLoadOver(
 ): boolean {
   if (keepsValue && visibleSiblings(present, nowMs).length > 0) return false;
   return keyspace.isLinearizable || present.siblings.every((sibling) => sibling.time <= time);
+}
+
+/** A linearizable keyspace has no deleted keys when a load begins (keyspace/load/load-stamp.ts). */
+function isDeletedDuringLoad(present: StoredObject, { time }: Load, { writeSet }: BatchKeys) {
+  const { context, keyspace } = writeSet;
+  if (!keyspace.isLinearizable || present.siblings.length === 0) return false;
+  return context.replica.loads.isRunning(keyspace.number, time);
 }
 
 function interrupted(): KvorumError {

@@ -5,7 +5,7 @@ import type { Slot } from '../../../base/ids.ts';
 import { isLive } from '../../../dynamo/causality/siblings.ts';
 import type { Sweep, SweepState } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { ANCHOR } from '../../../dynamo/protocol/page-keys.ts';
-import { decodeAnchor, headOf, isLoadSuperseded } from '../pages/anchor.ts';
+import { awaitsHead, decodeAnchor, headOf, isLoadSuperseded } from '../pages/anchor.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';
 import { WriteSetPages } from '../write-set/write-set-pages.ts';
 
@@ -23,7 +23,8 @@ export function sweep(
   if (freezes.of(slot, id).length > 0 || freezes.withToken(id) !== undefined) return 'needed';
   const anchor = keys.pages.read({ slot, id, page: ANCHOR });
   if (anchor !== undefined) {
-    const { key, keptUntilMs } = decodeAnchor(anchor);
+    const decoded = decodeAnchor(anchor);
+    const { key } = decoded;
     const object = keys.objectOf(slot, key);
     if (headOf(object, id, erasableMs) !== undefined) {
       const hasMore = new WriteSetPages(keys.pages, { slot, key }, id).freeDetached(
@@ -35,7 +36,9 @@ export function sweep(
       keys.pages.objectBefore({ slot, id, page: ANCHOR }),
       object,
     );
-    if (keys.writeSet.nowMs < keptUntilMs && !isSuperseded) return 'needed';
+    const { context, keyspace, nowMs } = keys.writeSet;
+    const isLoading = context.replica.loads.isHeld(keyspace.number);
+    if (awaitsHead(decoded, nowMs, isLoading) && !isSuperseded) return 'needed';
     // Whatever has replaced the head may be on this node only, and a later leader may have a slower
     // clock. So the entry that gives up the pages also settles the key.
     const { siblings } = object;

@@ -65,6 +65,11 @@ export function isLoadSuperseded(anchor: StoredObject, { context }: StoredObject
   return anchor.siblings.every(({ dot }) => dot.actor !== LOG && covers(context, dot));
 }
 
+/** Whether the head may still be written. A load may pause for any time between two batches. */
+export function awaitsHead({ keptUntilMs }: Anchor, nowMs: number, isLoading: boolean): boolean {
+  return nowMs < keptUntilMs || (isLoading && keptUntilMs > 0);
+}
+
 /** Returns the bytes of a page, or undefined if it does not exist or has been freed. */
 export function bytesOfPage({ siblings }: StoredObject): Buffer | undefined {
   const only = siblings[0];

@@ -405,6 +405,7 @@ export class BatchKeys {
       mayCount: !keyspace.isLinearizable,
       isExclusive: this.#isExclusive(known, decision),
       purgedTime: reads.purgedTimeOf(record),
+      loads: reads.context.replica.loads,
       nowMs: this.writeSet.nowMs,
     });
     try {

@@ -4,6 +4,7 @@
 import Type from 'typebox';
 import { hasCode } from '../../../base/errors.ts';
 import { BATCH_BYTES_MAX, hasStoredFormats } from '../../../cluster/keyspace/load/load-batch.ts';
+import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
 import { BatchResponse, LoadResponse } from '../../api/loads.ts';
 import { exactObject, optional } from '../../api/schema.ts';
 import { badRequest } from '../problem.ts';
@@ -72,6 +73,9 @@ export const LOAD_ROUTES = [
           const denied = { account, reason: 'command', object: '@admin' } as const;
           throw recordDenial(request, access, denied);
         }
+        // Only a restore may go beyond a size limit.
+        if (!account.rights.isAdmin && view.store.limits.isFull(keyspace.number))
+          throw OUT_OF_MEMORY;
         return await node.loads.load({ keyspace: keyspace.number, time, batch, encodingLimits });
       } catch (error) {
         if (!hasCode(error, 'BAD_BYTES')) throw error;

@@ -10,8 +10,8 @@ import { type ClusterCopies, isTransient } from '../backup/cluster-copies.ts';
 import { keyspacePath, queryOf } from '../http-request.ts';
 import { retry } from '../retry.ts';
 
-/** A third of the lease. */
-const RENEWAL_MS = 20_000;
+/** A node that has restarted must learn of the load before its first purge, 5 seconds later. */
+const RENEWAL_MS = 2_000;
 /** A busy cluster paces a load by answering late. */
 const BATCH_TIMEOUT_MS = 300_000;
 /** A batch is retried for this long after its first failure. */

@@ -9,6 +9,7 @@ import {
   type SourceKey,
 } from '../../../../cluster/load-batches.ts';
 import { runLoad } from '../../../../runs/load-run.ts';
+import { WITHOUT_REPAIR } from '../../../../scenarios/test-feed-scenario.ts';
 import { createStrings, LoadScenario } from '../../../../scenarios/test-load-scenario.ts';
 
 const LARGE: SourceKey = { key: 'large', fields: createFields(100) };
@@ -55,4 +56,32 @@ test('keys that are loaded during a join reach their new primaries', async () =>
   ok(owned.length > 0);
   for (const { key } of owned) ok(objects.has(`0/${key}`), key);
   await s.expect(loaded, 'n5');
+});
+
+test('keys that are loaded while their keyspace is gathered and spread stay whole', async () => {
+  const s = await LoadScenario.start({ size: 5, ...WITHOUT_REPAIR });
+  const loaded: SourceKey[] = [];
+  const loadMore = async () => {
+    const prefix = `${loaded.length}:`;
+    const keys = [...createStrings(4, prefix), { key: prefix, fields: createFields(20) }];
+    const exceptions = await s.load(keys).catch((error) => {
+      ok(['NOT_ENOUGH_REPLICAS', 'OVERLOADED'].includes(error.code), error);
+    });
+    if (exceptions === undefined) return;
+    deepEqual(exceptions, {});
+    loaded.push(...keys);
+  };
+  for (const partition of ['none', 'slots'] as const) {
+    await s.world.settle(s.node().members.setPartition('default', partition));
+    await s.world.runUntil(() => s.node().topology.placement.moving !== undefined);
+    const before = loaded.length;
+    while (s.node().topology.placement.moving !== undefined) {
+      await loadMore();
+      await s.world.runFor(500);
+    }
+    ok(loaded.length > before, `no batch was loaded during the change to ${partition}`);
+    await loadMore();
+    equal(await s.send('n4', 'DBSIZE'), loaded.length);
+    await s.expect(loaded, 'n5');
+  }
 });

@@ -2,7 +2,10 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { BatchWriter } from '../../../../../src/cluster/keyspace/load/load-batch.ts';
+import {
+  BATCH_KEYS_MAX,
+  BatchWriter,
+} from '../../../../../src/cluster/keyspace/load/load-batch.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../../../../src/dynamo/ring/slot.ts';
 import { BackupChain, registerConsumer } from '../../../../cluster/backup-chain.ts';
@@ -234,6 +237,11 @@ test('a node refuses malformed batches, and stores nothing of them', async () =>
     'has a long key': write((w) => w.addStrings(Buffer.alloc(20_000), strings)),
     'has no payload': write((w) => w.addPayload(key, { expiresAt: 0, version: 10, payload: key })),
     'has no object': write((w) => w.addSavedItems(slotOf(key), Buffer.alloc(20, 1))),
+    'has too many values': write((w) => w.addStrings(key, new Array(100_001).fill(strings[0]))),
+    'has too many keys': write((w) => {
+      const expired = [{ value: key, expiresAt: 1 }];
+      for (let count = 0; count <= BATCH_KEYS_MAX; count++) w.addStrings(key, expired);
+    }),
     'lacks pages': Buffer.concat(encodeChunkBatches(LARGE, 3).toSpliced(1, 1)),
     'repeats a collection': Buffer.concat([whole, whole]),
   };

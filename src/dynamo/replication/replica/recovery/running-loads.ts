@@ -5,6 +5,9 @@
 //   watermark must not cover the dots of a table that is still on its way.
 // - Routine anti-entropy, which would copy the keys of such a table one by one.
 //
+// A load also keeps the pages that await their heads (leader/pages/anchor.ts), and changes how a
+// counter starts (next-object.ts).
+//
 // A command renews its load regularly, so a load whose command has died ends by itself.
 
 import type { Clock } from '../../../../base/host/host.ts';
@@ -37,6 +40,10 @@ export class RunningLoads {
       else if (hold.keyspace === keyspace) return true;
     }
     return false;
+  }
+
+  isRunning(keyspace: KeyspaceNumber, time: HybridTime): boolean {
+    return (this.#holds.get(`${keyspace} ${time}`)?.untilMs ?? 0) > this.#clock.monotonicMs();
   }
 
   hasEnded(keyspace: KeyspaceNumber, time: HybridTime): boolean {
