@@ -6,13 +6,14 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../assert.ts';
 import { KvorumError } from '../errors.ts';
 import { openExistingNodeDisk } from './disk/node-disk.ts';
-import { governJobHeap } from './heap-governor.ts';
+import { governJobHeap, noteJobInput } from './heap-governor.ts';
 import { HeapShrinker } from './heap-shrinker.ts';
 import type { Disk, JobBody } from './host.ts';
 import { JobPacer } from './job-pacer.ts';
 import { detectModuleSyntax } from './module-syntax.ts';
 import { nodeClock } from './node-clock.ts';
 import type { ThreadData, ThreadMessage, ThreadOutcome, ThreadResponse } from './node-jobs.ts';
+import { listLargeBuffers } from './order-buffers.ts';
 import type { WorkerData } from './worker-thread.ts';
 
 /**
@@ -66,6 +67,7 @@ function yieldToRequests(): void {
 }
 
 async function run(name: string, request: unknown): Promise<void> {
+  noteJobInput(listLargeBuffers(request).reduce((sum, { byteLength }) => sum + byteLength, 0));
   const pacer = new JobPacer(nodeClock());
   pacers.set(name, pacer);
   const awake = setInterval(() => undefined, AWAKE_MS);

@@ -7,6 +7,7 @@
 import type { Worker } from 'node:worker_threads';
 import { type ErrorCode, KvorumError, messageOf } from '../errors.ts';
 import type { Job, Jobs } from './host.ts';
+import { listLargeBuffers } from './order-buffers.ts';
 import { startWorkerThread } from './worker-thread.ts';
 
 /**
@@ -212,7 +213,8 @@ class NodeJob implements Job {
 
   begin(thread: Worker): void {
     this.#thread = thread;
-    this.#send({ kind: 'run', order: this.#request });
+    // The order is a private copy, so its buffers can move.
+    this.#send({ kind: 'run', order: this.#request }, listLargeBuffers(this.#request));
     for (const request of this.#bufferedRequests) this.#send(request);
   }
 
@@ -228,10 +230,10 @@ class NodeJob implements Job {
     this.#settle.reject(error);
   }
 
-  #send(request: ThreadRequest): void {
+  #send(request: ThreadRequest, moved: readonly ArrayBuffer[] = []): void {
     if (this.#isFinished) return;
     if (this.#thread === undefined) this.#bufferedRequests.push(request);
-    else this.#thread.postMessage({ name: this.name, ...request } satisfies ThreadMessage);
+    else this.#thread.postMessage({ name: this.name, ...request } satisfies ThreadMessage, moved);
   }
 }
 

@@ -62,6 +62,8 @@ const CLIENT_KEY_BYTES_MAX = 16 * 1024;
 const VERSION_BYTES = 32;
 /** A batch may grow to this size when its payloads are decompressed and become trees. */
 const BUILT_BYTES_MAX = 160 * 1024 * 1024;
+/** The records of small keys are a little larger than their entries. */
+const RECORDS_GROWTH = 1.25;
 const BYTES_PER_PACE_CHECK = 64 * 1024;
 const NO_OBJECT = { siblings: 0, bytes: 0 };
 
@@ -121,7 +123,7 @@ class BatchBuilder {
   bytes = 0;
   readonly #order: BuildOrder;
   readonly #ids: CollectionIds;
-  readonly #keyWriter = new RecordsWriter();
+  readonly #keyWriter: RecordsWriter;
   readonly #pageWriter = new RecordsWriter();
   readonly #exceptions: [number, LoadException][] = [];
   readonly #partialCollections: PartialCollection[] = [];
@@ -136,6 +138,7 @@ class BatchBuilder {
 
   constructor(order: BuildOrder) {
     this.#order = order;
+    this.#keyWriter = new RecordsWriter(Math.ceil(RECORDS_GROWTH * order.batch.length));
     this.#ids = new CollectionIds(order.idSeed);
   }
 

@@ -31,10 +31,14 @@ export interface Records {
 }
 
 export class RecordsWriter {
-  readonly #writer = new ByteWriter();
+  readonly #writer: ByteWriter;
   #count = 0;
   #first: KeyPosition | undefined;
   #last: KeyPosition | undefined;
+
+  constructor(expectedBytes?: number) {
+    this.#writer = new ByteWriter(expectedBytes);
+  }
 
   /** Sorts and adds all records of a slot. Throws BAD_BYTES if a key is repeated. */
   addSlot(slot: Slot, records: LoadRecord[]): void {
