@@ -79,6 +79,8 @@ export class Backup {
    * Reads one chunk of a collection; see withCollections(). Rejects with BAD_BYTES or NO_ANSWER.
    */
   async chunk(keyspace: KeyspaceNumber, encodedCursor: Buffer): Promise<ChunkPortion> {
+    // A malformed cursor is refused without waiting for the budget.
+    decodeCursor(encodedCursor);
     return await this.#pace(() => this.readChunk(keyspace, encodedCursor));
   }
 
