@@ -3,6 +3,7 @@
 //   $.a.[0]   a dot before a bracket        $.a-b:1   digits and punctuation in a name
 //   @.a =~ "x"  a regular expression        @.a == [1]  an array or object to compare with
 //   .a, a     a legacy path, which is short for $.a, and has other replies
+//   @.a in [1, 2]  membership in an array, which `nin` negates
 
 import { toNumber } from './parser.ts';
 import { type Json, JsonError } from './value.ts';
@@ -43,7 +44,7 @@ export type Test =
   | { readonly kind: Operator; readonly left: Term; readonly right: Term };
 
 /** `match` tests a whole string against a regular expression, and `=~` any part of it. */
-export type Operator = '==' | '!=' | '<' | '<=' | '>' | '>=' | '=~' | 'match';
+export type Operator = '==' | '!=' | '<' | '<=' | '>' | '>=' | '=~' | 'match' | 'in';
 
 export type Term =
   | { readonly kind: 'literal'; readonly value: Json }
@@ -60,7 +61,7 @@ const NAME = /[\w`~+#%$^/:\u0080-\uffff-]+/y;
 const INTEGER = /-?(?:0|[1-9]\d*)/y;
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const KEYWORD = /true|false|null/y;
-const OPERATOR = /==|!=|<=|>=|=~|<|>/y;
+const OPERATOR = /==|!=|<=|>=|=~|<|>|n?in\b/y;
 const VALUE_FUNCTION = /(?:length|count|value)\(/y;
 const TEST_FUNCTION = /(?:match|search)\(/y;
 const ESCAPE = /\\(?:[\\/bfnrt]|u[\da-fA-F]{4})/y;
@@ -183,9 +184,11 @@ class PathParser {
       this.#expect(')');
       return { kind: call === 'match(' ? 'match' : '=~', left, right };
     }
-    const operator = this.#match(OPERATOR) as Operator | undefined;
+    const operator = this.#match(OPERATOR) as Operator | 'nin' | undefined;
     if (operator === undefined) return { kind: 'exists', term: left };
-    return { kind: operator, left, right: this.#readTerm() };
+    const right = this.#readTerm();
+    if (operator === 'nin') return { kind: 'not', test: { kind: 'in', left, right } };
+    return { kind: operator, left, right };
   }
 
   #readTerm(): Term {

@@ -110,11 +110,13 @@ class Selection {
   *#matchesAnyPair(test: Comparison, current: Json): Steps<boolean> {
     const { kind } = test;
     const lefts = yield* this.#evaluate(test.left, current);
-    for (const right of yield* this.#evaluate(test.right, current)) {
+    if (lefts.length === 0) return false;
+    const rights = yield* this.#evaluate(test.right, current);
+    for (const right of kind === 'in' ? elementsOf(rights) : rights) {
       for (const left of lefts) {
         if (this.#budget.spend(1)) yield;
         if (kind !== '=~' && kind !== 'match') {
-          if (this.#compare(kind === '!=' ? '==' : kind, left, right)) return true;
+          if (this.#compare(kind === '!=' || kind === 'in' ? '==' : kind, left, right)) return true;
         } else if (typeof left === 'string' && typeof right === 'string') {
           const regex = this.#compile(test, right);
           if (regex && (yield* regex.test(left, kind === 'match', this.#budget))) return true;
@@ -141,7 +143,7 @@ class Selection {
     return [BigInt(countCodePoints(value))];
   }
 
-  #compare(operator: Exclude<Operator, '!=' | '=~' | 'match'>, left: Json, right: Json): boolean {
+  #compare(operator: '==' | '<' | '<=' | '>' | '>=', left: Json, right: Json): boolean {
     if (operator === '<' || operator === '>') {
       return operator === '<' ? this.#order(left, right) < 0 : this.#order(left, right) > 0;
     }
@@ -197,6 +199,10 @@ function* sliceOf(array: readonly Json[], { start, end, step }: Slice): Generato
   for (let index = first; step > 0 ? index < stop : index > stop; index += step) {
     yield [index, array[index] as Json];
   }
+}
+
+function* elementsOf(values: readonly Json[]): Generator<Json, void> {
+  for (const value of values) if (Array.isArray(value)) yield* value;
 }
 
 function onlyValueOf(values: readonly Json[]): Json | undefined {
