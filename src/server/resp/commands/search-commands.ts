@@ -2,6 +2,7 @@
 // cluster, from its own copy of the index (cluster/node/search/).
 
 import { KvorumError } from '../../../base/errors.ts';
+import { SEARCH_RELEASE } from '../../../base/release.ts';
 import type { IndexName } from '../../../cluster/node/search/index-definitions.ts';
 import type { SearchIndexes } from '../../../cluster/node/search/search-indexes.ts';
 import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
@@ -69,7 +70,7 @@ const ROWS: readonly SearchRow[] = [
     name: 'ft.create',
     arity: -2,
     flags: 'write',
-    traits: INDEX_CHANGE,
+    traits: { ...INDEX_CHANGE, release: SEARCH_RELEASE },
     categories: '@write @slow @search',
     syntax: 'index [ON HASH | JSON] [PREFIX count prefix ...] SCHEMA field [AS name] type ...',
     summary: 'Defines an index on hashes or JSON documents for the whole cluster.',

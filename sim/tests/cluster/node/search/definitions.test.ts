@@ -6,6 +6,7 @@ import { KvorumError } from '../../../../../src/base/errors.ts';
 import { OWN_RELEASE } from '../../../../../src/base/release.ts';
 import { withoutKeyspace } from '../../../../../src/cluster/topology/keyspace-steps.ts';
 import { findKeyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import type { ReplyError } from '../../../../cluster/redis-client.ts';
 import { PageScenario } from '../../../../scenarios/test-page-scenario.ts';
 import {
   beginSearch,
@@ -152,6 +153,10 @@ test('a node that is cut off denies no index that it may have missed', async () 
 test('beside the previous release, FT.CREATE says what is missing', async () => {
   const scenario = await PageScenario.begin(3, { release: OWN_RELEASE - 1 });
   match(await scenario.errorOf('n1', ...CREATE), /0\.6\.0 on all nodes.*\[NOT_UPGRADED\]$/);
+  const write = ['HSET', 'doc:3', 'color', 'red'];
+  const reply = await scenario.sendAll('n1', [['MULTI'], write, CREATE, ['EXEC']]);
+  match((reply as ReplyError).text, /^EXECABORT/);
+  equal(await scenario.send('n1', 'EXISTS', 'doc:3'), 0);
   deepEqual(await scenario.send('n1', 'FT._LIST'), []);
 });
 
