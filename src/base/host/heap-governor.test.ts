@@ -13,6 +13,9 @@ const IDLE_PROGRAM = fileURLToPath(
 const MARKING_PROGRAM = fileURLToPath(
   new URL('../../../test/support/host/test-marking.ts', import.meta.url),
 );
+const SHARING_PROGRAM = fileURLToPath(
+  new URL('../../../test/support/host/test-shared-memory.ts', import.meta.url),
+);
 
 async function measureGrowthMib(mode: string): Promise<number> {
   return Number((await promisify(execFile)(process.execPath, [PROGRAM, mode])).stdout);
@@ -26,6 +29,11 @@ test('the heap governor frees unused buffers sooner than V8 does on its own', as
 test('the heap governor lets each marking finish without a forced pause', async () => {
   const { stdout } = await promisify(execFile)(process.execPath, [MARKING_PROGRAM]);
   deepEqual(new Set(JSON.parse(stdout)), new Set(['incremental']), stdout);
+});
+
+test('released shared memory returns to the system, although the threads are idle', async () => {
+  const { stdout } = await promisify(execFile)(process.execPath, [SHARING_PROGRAM]);
+  ok(Number(stdout) >= 64, `${stdout} of 128 MiB were freed`);
 });
 
 test('the heap is shrunk when a node has become idle, and never under a light load', async () => {

@@ -264,6 +264,11 @@ export interface Jobs {
    */
   start(name: string, request: unknown): Job;
   /**
+   * Soon frees the shared memory that no thread uses. The garbage collectors do not count such
+   * memory, so they might keep it indefinitely. A host without threads lacks this method.
+   */
+  releaseSharedMemory?(): void;
+  /**
    * Closes without waiting for running jobs, which reject with CLOSED and may leave files behind.
    */
   close(): Promise<void>;

@@ -6,7 +6,7 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../assert.ts';
 import { KvorumError } from '../errors.ts';
 import { openExistingNodeDisk } from './disk/node-disk.ts';
-import { governJobHeap, noteJobInput } from './heap-governor.ts';
+import { collectGarbage, governJobHeap, noteJobInput } from './heap-governor.ts';
 import { HeapShrinker } from './heap-shrinker.ts';
 import type { Disk, JobBody } from './host.ts';
 import { JobPacer } from './job-pacer.ts';
@@ -48,10 +48,10 @@ if (loadsAllModules) for (const url of Object.values(modules)) void import(url);
 const pacers = new Map<string, JobPacer>();
 
 port.on('message', (message: ThreadMessage) => {
-  const { name } = message;
-  if (message.kind === 'run') void run(name, message.order);
-  else if (message.kind === 'pace') pacers.get(name)?.setPace(message.bytesPerSecond);
-  else pacers.get(name)?.cancel();
+  if (message.kind === 'collect') collectGarbage();
+  else if (message.kind === 'run') void run(message.name, message.order);
+  else if (message.kind === 'pace') pacers.get(message.name)?.setPace(message.bytesPerSecond);
+  else pacers.get(message.name)?.cancel();
 });
 
 /**

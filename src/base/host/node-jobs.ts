@@ -6,6 +6,7 @@
 
 import type { Worker } from 'node:worker_threads';
 import { type ErrorCode, KvorumError, messageOf } from '../errors.ts';
+import { collectGarbage } from './heap-governor.ts';
 import type { Job, Jobs } from './host.ts';
 import { listLargeBuffers } from './order-buffers.ts';
 import { startWorkerThread } from './worker-thread.ts';
@@ -19,6 +20,9 @@ const YOUNG_MB_MAX = 6;
 
 /** The measured memory of the thread while it flushes and compacts: its heap and its buffers. */
 export const JOB_THREAD_BYTES = 28 * 1024 * 1024;
+
+/** Releases of shared memory within this time share one collection on each thread. */
+const RELEASE_DELAY_MS = 1_000;
 
 export interface NodeJobsOptions {
   /** The data directory of the node; undefined for jobs without a disk. */
@@ -36,8 +40,10 @@ export interface NodeJobsOptions {
 
 export type ThreadData = NodeJobsOptions & { readonly loadsAllModules: boolean };
 
-/** A message for the running job `name`. */
-export type ThreadMessage = { readonly name: string } & ThreadRequest;
+/** A message for the running job `name`, or the request to collect garbage. */
+export type ThreadMessage =
+  | ({ readonly name: string } & ThreadRequest)
+  | { readonly kind: 'collect' };
 
 type ThreadRequest =
   | { readonly kind: 'run'; readonly order: unknown }
@@ -75,6 +81,7 @@ class NodeJobs implements ThreadJobs {
   /** Running jobs by name. */
   readonly #running = new Map<string, NodeJob>();
   #thread: Worker | undefined;
+  #releaseTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: NodeJobsOptions) {
@@ -93,6 +100,14 @@ class NodeJobs implements ThreadJobs {
     if (this.#isClosed || this.#thread !== undefined) return;
     this.#thread = this.#newThread({ loadsAllModules: true });
     this.#thread.unref();
+  }
+
+  releaseSharedMemory(): void {
+    this.#releaseTimer ??= setTimeout(() => {
+      this.#releaseTimer = undefined;
+      collectGarbage();
+      this.#thread?.postMessage({ kind: 'collect' } satisfies ThreadMessage);
+    }, RELEASE_DELAY_MS).unref();
   }
 
   async close(): Promise<void> {

@@ -1,11 +1,18 @@
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import { at, put, scanAll, TestServer, textAt } from '../../../test/support/storage/test-engine.ts';
+import {
+  at,
+  OWNER,
+  put,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../../test/support/storage/test-engine.ts';
 import { hasCode } from '../../base/errors.ts';
 import { chargedHeapBytes } from '../../base/host/heap-governor.ts';
 import { ChangeView, type Engine, KeySpan, StoredSpan } from './engine.ts';
 import { segmentName } from './log/log-format.ts';
-import type { EngineOptions } from './open-engine.ts';
+import { type EngineOptions, openEngine } from './open-engine.ts';
 import { tableName } from './table-entry.ts';
 import { DELAY_MS_MAX, pressureOf } from './write-pressure.ts';
 
@@ -168,6 +175,53 @@ test('filters and other indexes take their memory from the block cache', async (
   ok((await readAll())['block-cache'] <= before['block-cache'] - memoryBytes / 8);
   engine.memory.setUsage('expiries', 0);
   equal((await readAll())['block-cache'], before['block-cache']);
+});
+
+test('search indexes take their memory from the memtables and the block cache', async (t) => {
+  const server = new TestServer();
+  const release = t.mock.fn();
+  const host = server.machine.boot();
+  host.jobs.releaseSharedMemory = release;
+  const memoryBytes = 1024 * 1024;
+  const engine = await server.settle(openEngine(host, OWNER, { memoryBytes }));
+  const keys = Array.from({ length: 300 }, (_, n) => put(`key ${n}`, ''));
+  const sumOfParts = () => Object.values(engine.memory.usage()).reduce((sum, each) => sum + each);
+  let round = 0;
+  const readAll = async () => {
+    for (const key of keys) {
+      const stored = await server.settle(Promise.resolve(engine.get(key)));
+      equal(stored?.value.toString(), String(round).padEnd(4_000));
+    }
+    ok(sumOfParts() <= memoryBytes, JSON.stringify(engine.memory.usage()));
+  };
+  const countFlushesOfRound = async () => {
+    const before = engine.stats().flushes;
+    const value = Buffer.from(String(++round).padEnd(4_000));
+    for (const key of keys) await server.settle(engine.write([{ ...key, value }]).durable);
+    await server.world.runFor(2_000);
+    await readAll();
+    return engine.stats().flushes - before;
+  };
+  const flushes = await countFlushesOfRound();
+  const { memtables } = engine.memory.usage();
+
+  engine.memory.setSearchUsage(memoryBytes / 20);
+  equal(engine.memory.usage().memtables, memtables, 'a small index takes only from the cache');
+  equal(release.mock.callCount(), 0);
+  engine.memory.setSearchUsage(engine.memory.searchBytesMax);
+  ok(release.mock.callCount() >= 3, 'the flushed memtables are freed without a further write');
+  await readAll();
+  ok((await countFlushesOfRound()) > 1.5 * flushes);
+
+  const shrunk = engine.memory.usage().memtables;
+  engine.memory.setSearchUsage(0.3 * memoryBytes);
+  equal(engine.memory.usage().memtables, shrunk, 'a small change does not resize the memtables');
+  engine.memory.setSearchUsage(2 * memoryBytes);
+  equal(engine.memory.usage().memtables, shrunk, 'the memtables have a minimum size');
+
+  engine.memory.setSearchUsage(0);
+  ok((await countFlushesOfRound()) <= flushes + 1);
+  equal(engine.memory.usage().memtables, memtables);
 });
 
 test('the job thread counts against the budget, unless the budget is small', async () => {

@@ -167,9 +167,8 @@ export class LogStructuredEngine implements Engine {
       return isBehind() || recovered.space.isLow ? Number.POSITIVE_INFINITY : writePace();
     };
     const horizonMs = () => this.#horizonMs();
-    const flushPace = leastPaceUnless(
-      () => this.#memtables.sealedCount + this.#memtables.fill >= 1.5,
-    );
+    const isFlushBehind = () => this.#memtables.sealedCount + this.#memtables.fill >= 1.5;
+    const flushPace = leastPaceUnless(isFlushBehind);
     this.#flusher = new Flusher({
       host,
       memtables: this.#memtables,
@@ -251,6 +250,7 @@ export class LogStructuredEngine implements Engine {
     this.#tables.onDamage = (file, why) => this.#scrubber.suspect(file, why);
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
     recovered.space.onLow = () => this.#freeSpace();
+    recovered.memory.onMemtablesLimit = () => this.#renewView();
     this.#flushDrops();
     this.#compactor.poke();
   }
@@ -702,6 +702,7 @@ export class LogStructuredEngine implements Engine {
   }
 
   #renewView(): void {
+    this.#memtables.limitTo(this.memory.memtablesBytesMax);
     this.#view = this.#currentView();
     this.#reportMemory();
   }

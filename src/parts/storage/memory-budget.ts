@@ -4,6 +4,8 @@
 //   ┌─────── memtables ───────┬ heap ┬ jobs ┬ tables ┬ other indexes ┬ hot pages ┬ block cache ┐
 //   └─────────────────────────┴──────┴──────┴────────┴───────────────┴───────────┴─◄ shrinks ──┘
 //
+// Search indexes may need more than the block cache has, so the memtables shrink for them too.
+//
 // The budget never rejects an allocation, because each component limits its own size. Only the list
 // of tables cannot, with the filters and indexes of those that have an earlier format. So the
 // budget logs a warning when they leave no room for the cache.
@@ -12,6 +14,17 @@ import type { Log } from '../../base/host/host.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
 
 const MIB = 1024 * 1024;
+
+/** Fraction of the budget for the memtables and the heap. The rest is for the block cache. */
+export const MEMTABLES_SHARE = 2 / 3;
+
+/** Search indexes may use this fraction. It leaves the memtables at least a sixth of the budget. */
+const SEARCH_SHARE = 1 / 3;
+/**
+ * The memtables shrink in steps of this fraction of the budget, because each step replaces their
+ * memory. Between the steps, the caches shrink.
+ */
+const MEMTABLES_STEP_SHARE = 1 / 16;
 
 /**
  * Fraction of the budget that each index outside the engine may use. Four such indexes leave a
@@ -36,10 +49,14 @@ const SMALL_CACHE_BYTES = 32 * MIB;
 const HOT_PAGES_BYTES_MAX = 256 * MIB;
 
 export class MemoryBudget {
+  /** Called when the search indexes change `memtablesBytesMax`. */
+  onMemtablesLimit: (() => void) | undefined;
   readonly totalBytes: number;
   readonly #cache: BlockCache;
   readonly #usage = new Map<string, number>();
   #usedBytes = 0;
+  /** The number of steps by which the memtables have shrunk. */
+  #memtableSteps = 0;
   #hasWarned = false;
 
   constructor(totalBytes: number, cache: BlockCache) {
@@ -50,6 +67,18 @@ export class MemoryBudget {
   /** The maximum size of each in-memory index that is kept outside the engine. */
   get indexBytesMax(): number {
     return Math.floor(this.totalBytes * INDEX_SHARE);
+  }
+
+  /** The maximum size of all search indexes together. */
+  get searchBytesMax(): number {
+    return Math.floor(this.totalBytes * SEARCH_SHARE);
+  }
+
+  /** The limit that the search indexes impose on all memtables together, or Infinity. */
+  get memtablesBytesMax(): number {
+    if (this.#memtableSteps === 0) return Number.POSITIVE_INFINITY;
+    const share = MEMTABLES_SHARE - this.#memtableSteps * MEMTABLES_STEP_SHARE;
+    return this.totalBytes * share - (this.#usage.get('heap') ?? 0);
   }
 
   /** The maximum size of the part `page-cache`. It shrinks when other parts grow. */
@@ -67,6 +96,18 @@ export class MemoryBudget {
     this.#usage.set(part, bytes);
     const freeBytes = this.totalBytes - this.#usedBytes;
     this.#cache.limitTo(Math.max(freeBytes, CACHE_SHARE_MIN * this.totalBytes));
+  }
+
+  /** Records the size of the search indexes, and resizes the memtables to make room for them. */
+  setSearchUsage(bytes: number): void {
+    const stepBytes = this.totalBytes * MEMTABLES_STEP_SHARE;
+    const steps = Math.min(bytes, this.searchBytesMax) / stepBytes;
+    // Growing back half a step late keeps an index near a boundary from resizing them repeatedly.
+    if (steps >= this.#memtableSteps + 1 || steps < this.#memtableSteps - 0.5) {
+      this.#memtableSteps = Math.floor(steps);
+      this.onMemtablesLimit?.();
+    }
+    this.setUsage('search', bytes);
   }
 
   /** Counts the heap and the buffers of the job thread against the budget. */

@@ -32,7 +32,7 @@ import {
   type EngineLimits,
   LogStructuredEngine,
 } from './log-structured-engine.ts';
-import { MemoryBudget } from './memory-budget.ts';
+import { MEMTABLES_SHARE, MemoryBudget } from './memory-budget.ts';
 import { MemtableStack } from './memtable/memtable-stack.ts';
 import { readScrubProgress, SCRUB_NAME } from './scrub/scrub-job.ts';
 import { Summary } from './slot-summary.ts';
@@ -80,9 +80,6 @@ const DEFAULTS = {
   tableBytesTarget: PLAN_DEFAULTS.tableBytesTarget,
   largeValueBytes: 16 * 1024,
 };
-
-/** Fraction of `memoryBytes` that memtables may use. The rest is for the block cache. */
-const MEMTABLES_SHARE = 2 / 3;
 
 export interface EngineOptions {
   /** Size at which a log segment is closed and a new segment is started. Defaults to 64 MiB. */
@@ -171,10 +168,9 @@ export async function openEngine(
     const recovered = await recoverTables(host, cache, options.openFilesMax);
     const tables = recovered.store;
     try {
-      const memtables = new MemtableStack(host.random, limits, {
-        summary: Summary.from(recovered.manifest.summary),
-        drops: tables.drops,
-      });
+      const onDiscard = () => host.jobs.releaseSharedMemory?.();
+      const below = { summary: Summary.from(recovered.manifest.summary), drops: tables.drops };
+      const memtables = new MemtableStack(host.random, { ...limits, onDiscard }, below);
       const expected = expectationOf(before, recovered.hasManifest, recovered.manifest);
       const { largeValueBytes } = limits;
       const log = await replayLog(host, expected, { memtables, tables, largeValueBytes });

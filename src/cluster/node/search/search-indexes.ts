@@ -25,8 +25,6 @@ import {
   StepRunner,
 } from './search-context.ts';
 
-/** The share of `--memory` that the memtables leave. The block cache shrinks to make room. */
-const MEMORY_SHARE = 1 / 3;
 /** Below this size, no map of an index can reach the limit of V8, which is 2^24 entries. */
 const HEAP_BYTES_MAX = 2.5e9;
 /** Without queries, an index reads the changes this often, so that no query finds a backlog. */
@@ -241,11 +239,12 @@ export class SearchIndexes {
   }
 
   get #memoryBytesMax(): number {
-    return Math.floor(MEMORY_SHARE * this.#context.engine.memory.totalBytes);
+    return this.#context.engine.memory.searchBytesMax;
   }
 
   /** Throws OUT_OF_MEMORY for the index that has grown. Dropped indexes are given up first. */
   #checkMemory(grown: IndexRecord): void {
+    this.#reportMemory();
     if (this.#findExcess() === undefined) return;
     this.#discardDropped(Number.POSITIVE_INFINITY);
     const excess = this.#findExcess();
@@ -276,7 +275,7 @@ export class SearchIndexes {
 
   #reportMemory(): void {
     const bytes = this.#sumUp(({ memoryBytes }) => memoryBytes);
-    this.#context.engine.memory.setUsage('search', bytes);
+    this.#context.engine.memory.setSearchUsage(bytes);
   }
 
   #sumUp(measure: (documents: IndexFollower['documents']) => number): number {

@@ -42,6 +42,8 @@ export interface MemtableLimits {
   readonly memtableBytesMax: number;
   /** Maximum number of sealed memtables that may wait to be flushed. */
   readonly sealedMax: number;
+  /** Called when a change of the size has left shared memory unused. See limitTo(). */
+  readonly onDiscard?: () => void;
 }
 
 /** A memtable that accepts no more changes, with the summary of all writes up to its last write. */
@@ -59,7 +61,9 @@ export interface TablesBelow {
 export class MemtableStack implements ChangeTarget {
   /** All memtables share one hash seed, so that a lookup hashes its key only once. */
   readonly #seed: number;
-  readonly #bytesMax: number;
+  readonly #configuredBytesMax: number;
+  /** The size at which new memtables are full. See limitTo(). */
+  #bytesMax: number;
   readonly #sealedMax: number;
   readonly #memory: MemtableMemory;
   readonly #drops: LiveDrops;
@@ -75,19 +79,23 @@ export class MemtableStack implements ChangeTarget {
    * log.
    */
   #activeBytes = 0;
+  #activeBytesMax: number;
 
   /** `summary` and `drops` describe the tables. The stack owns `summary`; `drops` is shared. */
   constructor(
     random: Random,
-    { memtableBytesMax, sealedMax }: MemtableLimits,
+    { memtableBytesMax, onDiscard, sealedMax }: MemtableLimits,
     { summary, drops }: TablesBelow,
   ) {
     this.#seed = random.u32();
-    this.#bytesMax = Math.min(memtableBytesMax, ARENA_BYTES_MAX);
+    this.#configuredBytesMax = Math.min(memtableBytesMax, ARENA_BYTES_MAX);
+    this.#bytesMax = this.#configuredBytesMax;
+    this.#activeBytesMax = this.#bytesMax;
     this.#sealedMax = sealedMax;
     // This memory holds only the records, whereas CHANGE_OVERHEAD_BYTES includes the index. Changes
     // that fit according to the byte count therefore always fit in the memory.
-    this.#memory = new MemtableMemory(Math.ceil(this.#bytesMax / 4) * 4, sealedMax + 1);
+    this.#memory = new MemtableMemory(alignToWords(this.#bytesMax), sealedMax + 1);
+    this.#memory.onDiscard = onDiscard;
     this.summary = summary;
     this.#drops = drops;
     this.#active = new Memtable(this.#seed, this.#memory);
@@ -98,7 +106,7 @@ export class MemtableStack implements ChangeTarget {
 
   /** The fill ratio of the active memtable: 0 when empty, 1 or more when it should be sealed. */
   get fill(): number {
-    return this.#activeBytes / this.#bytesMax;
+    return this.#activeBytes / this.#activeBytesMax;
   }
 
   get sealedCount(): number {
@@ -146,7 +154,7 @@ export class MemtableStack implements ChangeTarget {
    * memtable.
    */
   hasRoomFor(bytes: number, changes: number): boolean {
-    if (this.#activeBytes >= this.#bytesMax) return false;
+    if (this.#activeBytes >= this.#activeBytesMax) return false;
     return (
       bytes + changes * CHANGE_OVERHEAD_BYTES <= this.#active.freeBytes || this.#active.isEmpty
     );
@@ -214,6 +222,20 @@ export class MemtableStack implements ChangeTarget {
     this.#trimFlushed(Math.max(0, this.#sealedMax - this.#sealed.length));
     this.#active = new Memtable(this.#seed, this.#memory);
     this.#activeBytes = 0;
+    this.#activeBytesMax = this.#bytesMax;
+  }
+
+  /**
+   * Sizes the memtables so that together they take at most `totalBytes`, and never more than
+   * configured. The active and the sealed memtables keep their size, so no write has to wait.
+   */
+  limitTo(totalBytes: number): void {
+    const shareBytes = Math.round(totalBytes / (this.#sealedMax + 1));
+    const bytesMax = Math.min(shareBytes, this.#configuredBytesMax);
+    if (bytesMax === this.#bytesMax) return;
+    if (bytesMax < this.#bytesMax) this.#trimFlushed(0);
+    this.#bytesMax = bytesMax;
+    this.#memory.resize(alignToWords(bytesMax));
   }
 
   /** Marks a memtable as flushed. Call this once all its entries are in a table. */
@@ -237,9 +259,13 @@ export class MemtableStack implements ChangeTarget {
    * this.
    */
   #makeRoom(bytes: number, sequence: number): void {
-    const isFull = this.#activeBytes >= this.#bytesMax || bytes > this.#active.freeBytes;
+    const isFull = this.#activeBytes >= this.#activeBytesMax || bytes > this.#active.freeBytes;
     if (isFull && !this.#active.isEmpty && sequence > this.#active.lastSequence) this.seal();
   }
+}
+
+function alignToWords(bytes: number): number {
+  return Math.ceil(bytes / 4) * 4;
 }
 
 function writesKey(changes: readonly Change[], { key, keyspace, slot }: EngineKey): boolean {

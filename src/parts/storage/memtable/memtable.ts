@@ -112,9 +112,9 @@ export class Memtable {
     return this.#arena.freeBytes;
   }
 
-  /** Whether a single large write made this memtable grow beyond the standard size. */
+  /** Whether it exceeds the standard size, after a single large write or since that has shrunk. */
   get isOversized(): boolean {
-    return this.#arena.image.memory !== this.#piece.records;
+    return this.#arena.image.memory.byteLength > this.#memory.recordBytes;
   }
 
   /** The data that the flush thread needs to read this memtable. */
@@ -355,7 +355,9 @@ interface MemoryPiece {
  * up, and memory that was used before causes no page faults.
  */
 export class MemtableMemory {
-  readonly #recordBytes: number;
+  /** Called when the pool has let go of a piece of an earlier size. See resize(). */
+  onDiscard: (() => void) | undefined;
+  #recordBytes: number;
   readonly #piecesMax: number;
   /** All pieces, in use or spare. */
   readonly #pieces = new Set<MemoryPiece>();
@@ -366,14 +368,24 @@ export class MemtableMemory {
     this.#piecesMax = piecesMax;
   }
 
+  get recordBytes(): number {
+    return this.#recordBytes;
+  }
+
   /** Resident memory of all pieces, as of the last seal. */
   get touchedBytes(): number {
     let bytes = 0;
-    for (const { touched } of this.#pieces) {
-      const recordBytes = Math.min(this.#recordBytes, touched.keyBytes + touched.valueBytes);
+    for (const { records, touched } of this.#pieces) {
+      const recordBytes = Math.min(records.byteLength, touched.keyBytes + touched.valueBytes);
       bytes += recordBytes + touched.indexBytes;
     }
     return bytes;
+  }
+
+  /** Sets the size of new pieces. The pool discards the other pieces once they are unused. */
+  resize(recordBytes: number): void {
+    this.#recordBytes = recordBytes;
+    for (const spare of this.#spares.splice(0)) this.giveBack(spare);
   }
 
   /** Returns a piece of memory that is not zeroed. */
@@ -382,6 +394,11 @@ export class MemtableMemory {
   }
 
   giveBack(piece: MemoryPiece): void {
+    if (piece.records.byteLength !== this.#recordBytes) {
+      this.#pieces.delete(piece);
+      this.onDiscard?.();
+      return;
+    }
     // An extra piece is allocated when a reader holds an old memtable. The first extra piece is
     // kept, because this happens often and the garbage collector would be slow to free it.
     if (this.#pieces.size > this.#piecesMax + 1) this.#pieces.delete(piece);

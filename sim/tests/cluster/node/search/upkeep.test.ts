@@ -144,6 +144,25 @@ test('an index that outgrows its memory fails with advice, and the node serves o
   ok(search > 10 * 4 * 8192, `the budget counts ${search} bytes`);
 });
 
+test('the memtables make room for an index, and grow again after it is dropped', async () => {
+  const storage = { memoryBytes: 6 * 1024 * 1024, memtableBytesMax: 1024 * 1024 };
+  const { scenario, world, nodeOf } = await beginSearch(3, { storage });
+  const partsOf = () => nodeOf('n2').metrics().engine.memoryByPart;
+  const before = partsOf().memtables;
+  const vectors = 'SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 8192 DISTANCE_METRIC L2'.split(' ');
+  for (let at = 0; at < 30; at++) {
+    await scenario.send('n1', 'HSET', `v:${at}`, 'v', Buffer.alloc(4 * 8192));
+  }
+  equal(await scenario.send('n2', 'FT.CREATE', 'large', 'PREFIX', 1, 'v:', ...vectors), 'OK');
+  await scenario.sendAll('n2', [queryOf('*', 'large')]);
+  const { memtables = 0, search = 0 } = partsOf();
+  ok(search > 30 * 4 * 8192);
+  ok(memtables + search <= Number(before) + storage.memoryBytes / 16, JSON.stringify(partsOf()));
+  equal(await scenario.send('n1', 'FLUSHALL'), 'OK');
+  await world.runFor(60_000 + 2 * UPKEEP_MS);
+  deepEqual([partsOf().memtables, partsOf().search], [before, 0]);
+});
+
 test('the memory limit stops the indexing of one document with many terms', async (t) => {
   const storage = { memoryBytes: 6 * 1024 * 1024 };
   const { scenario, figuresOf } = await beginSearch(3, { storage });
