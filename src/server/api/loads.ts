@@ -26,3 +26,13 @@ export const BatchResponse = Type.Object({
     description: 'The index and the reason for each key that was not written as it was sent.',
   }),
 });
+
+export const RestoreSources = Type.Record(text(), Type.String({ minLength: 1, maxLength: 100 }), {
+  description: 'For each keyspace, a text that identifies the keys that are restored into it.',
+});
+
+export const UnfinishedRestoresResponse = Type.Object(
+  { sources: optional(RestoreSources) },
+  { description: 'The sources are absent until all members run a release that records them.' },
+);
+export type UnfinishedRestoresResponse = Json<typeof UnfinishedRestoresResponse>;

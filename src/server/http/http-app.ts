@@ -21,6 +21,7 @@ import { LOAD_ROUTES } from './admin/load-routes.ts';
 import { MEMBER_ROUTES } from './admin/member-routes.ts';
 import { REPAIR_ROUTES } from './admin/repair-routes.ts';
 import { activityRoutes, ownTrafficRoutes, stateRoutes } from './admin/report-routes.ts';
+import { RESTORE_ROUTES } from './admin/restore-routes.ts';
 import { COMMANDS_ROUTE, SESSION_ROUTE } from './admin/session-routes.ts';
 import { SETTING_ROUTES } from './admin/setting-routes.ts';
 import { BACKUP_CONSUMER_ROUTES, SNAPSHOT_ROUTES } from './admin/snapshot-routes.ts';
@@ -167,7 +168,7 @@ async function addRoutes(
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);
   add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...LOAD_ROUTES, ...DEFINITION_ROUTES]);
-  add('backup', BACKUP_CONSUMER_ROUTES, acceptJson);
+  add('backup', [...BACKUP_CONSUMER_ROUTES, ...RESTORE_ROUTES], acceptJson);
   add('keys', [...KEY_ROUTES, ...LIST_ROUTES], (scope) => {
     scope.addHook('onRequest', async ({ headers }) => {
       if (view.stage() === 'starting') throw notReady('starting');

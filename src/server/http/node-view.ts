@@ -35,6 +35,6 @@ export interface RunningNode extends ObservedNode {
   readonly keyspaceChanges: KeyspaceChanges;
   readonly snapshots: Snapshots;
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'previewRestore' | 'restore'>;
-  readonly loads: Pick<Loads, 'begin' | 'renew' | 'end' | 'load' | 'checkRoom'>;
+  readonly loads: Pick<Loads, 'begin' | 'renew' | 'restores' | 'end' | 'load' | 'checkRoom'>;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

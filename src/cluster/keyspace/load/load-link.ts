@@ -130,6 +130,22 @@ export class LoadLink {
     };
   }
 
+  /** Resolves with the results of the members that respond. */
+  async askLiveMembers<Result>(ask: (member: MemberIndex) => Promise<Result>) {
+    const { view } = this.#context;
+    const results = new Map<MemberIndex, Result>();
+    const asking = Array.from({ length: view.memberCount }, async (_, member) => {
+      if (member !== view.self && !(view.isPresent(member) && view.isAlive(member))) return;
+      try {
+        results.set(member, await ask(member));
+      } catch (error) {
+        if (!(error instanceof KvorumError)) throw error;
+      }
+    });
+    await Promise.all(asking);
+    return results;
+  }
+
   /** Returns a random number of 52 bits, which names a parcel or a step on all members. */
   drawId(): number {
     const { random } = this.#context;

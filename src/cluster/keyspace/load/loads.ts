@@ -32,6 +32,7 @@ import { LoadLink, type PeerCalls, type RemoteStep, tooManyBatches } from './loa
 import { findMissingCopies, nameReplicas } from './load-quorum.ts';
 import { LoadReplica } from './load-replica.ts';
 import { chooseLoadTime } from './load-stamp.ts';
+import { UnfinishedRestores } from './unfinished-restores.ts';
 
 /** A node works on this many batches that commands have sent to it. A command sends two. */
 const BATCHES_MAX = 4;
@@ -80,6 +81,7 @@ interface BatchPart extends SlotSpan {
 }
 
 export class Loads {
+  readonly restores: UnfinishedRestores;
   readonly #context: ReplicationContext;
   readonly #dependencies: LoadsDependencies;
   readonly #link: LoadLink;
@@ -96,6 +98,7 @@ export class Loads {
     this.#dependencies = dependencies;
     this.#link = link;
     this.#replicas = replicas;
+    this.restores = new UnfinishedRestores(context, link);
     this.#survey = link.defineStep('survey', (keyspace: KeyspaceNumber) => {
       return { ...this.#readOccupation(keyspace), hasDeadKeys: this.#hasDeadKeys(keyspace) };
     });
@@ -121,7 +124,7 @@ export class Loads {
     const { replica, view } = this.#context;
     const { limits } = this.#dependencies;
     if (!view.hasRelease(LOAD_RELEASE)) return { refusal: notUpgraded().message };
-    const reports = await this.#askLiveMembers((member) => this.#survey(member, keyspace));
+    const reports = await this.#link.askLiveMembers((member) => this.#survey(member, keyspace));
     const shortage = findMissingCopies(view, { keyspace, ...ALL_SLOTS }, [...reports.keys()]);
     if (shortage !== undefined) return { refusal: shortage.message };
     const hasDeadKeys = reports.values().some((report) => report.hasDeadKeys);
@@ -148,14 +151,14 @@ export class Loads {
   async renew(keyspace: KeyspaceNumber, time: HybridTime): Promise<void> {
     this.#checkLoad(keyspace, time);
     const lease = { keyspace, time, isRunning: true };
-    await this.#askLiveMembers((member) => this.#setLease(member, lease));
+    await this.#link.askLiveMembers((member) => this.#setLease(member, lease));
   }
 
   /** Afterwards the live nodes add no further table of the load. */
   async end(keyspace: KeyspaceNumber, time: HybridTime): Promise<void> {
     this.#checkLoad(keyspace, time);
     const lease = { keyspace, time, isRunning: false };
-    await this.#askLiveMembers((member) => this.#setLease(member, lease));
+    await this.#link.askLiveMembers((member) => this.#setLease(member, lease));
   }
 
   /** Rejects with DISK_FULL unless the disks have room for a load of this size. */
@@ -218,22 +221,6 @@ export class Loads {
     return dead.allIn(keyspace).some(({ deadFromMs, slot }) => {
       return deadFromMs <= view.wallMs() && Boolean(words?.[2 * slot] || words?.[2 * slot + 1]);
     });
-  }
-
-  /** Resolves with the results of the members that respond. */
-  async #askLiveMembers<Result>(ask: (member: MemberIndex) => Promise<Result>) {
-    const { view } = this.#context;
-    const results = new Map<MemberIndex, Result>();
-    const asking = Array.from({ length: view.memberCount }, async (_, member) => {
-      if (member !== view.self && !(view.isPresent(member) && view.isAlive(member))) return;
-      try {
-        results.set(member, await ask(member));
-      } catch (error) {
-        if (!(error instanceof KvorumError)) throw error;
-      }
-    });
-    await Promise.all(asking);
-    return results;
   }
 
   /** A part has no gap in which other nodes have the slots, because its table spans the gap. */

@@ -15,11 +15,12 @@ import {
   Definitions,
   ExistingPolicy,
 } from '../../api/maintenance.ts';
-import { exactObject } from '../../api/schema.ts';
+import { exactObject, optional, text } from '../../api/schema.ts';
 import { changeReply } from '../../change-reply.ts';
 import { badRequest } from '../problem.ts';
 import { type Call, route, unparsedJson } from '../route.ts';
 import { listSavedIndexes, restoreIndex } from './index-definitions.ts';
+import { parseKeyspaceList } from './restore-routes.ts';
 import { changeSettings, currentSettings, runAsCaller } from './setting-routes.ts';
 
 /** Users, libraries and indexes take 256 KiB each, and JSON may need six characters per byte. */
@@ -49,15 +50,22 @@ export const DEFINITION_ROUTES = [
     id: 'restoreDefinitions',
     summary: 'Restore users, function libraries, indexes and settings from a backup',
     description: 'Nothing is deleted. The request is safe to retry.',
-    query: exactObject({ existing: ExistingPolicy }),
+    query: exactObject({
+      existing: ExistingPolicy,
+      endsRestore: optional(
+        text('Then ends the restore of these keyspaces, because the user may lose its access.'),
+      ),
+    }),
     body: unparsedJson(Definitions),
     bodyLimit: BODY_BYTES_MAX,
     returns: ['The outcome for each definition.', DefinitionOutcomes],
     problems: { 403: 'The request came from a web page.' },
     isVerbatim: true,
     async run(call) {
-      call.requireNode();
-      const { existing } = call.query;
+      const { loads } = call.requireNode();
+      const { endsRestore, existing } = call.query;
+      const { keyspaces } = call.view.store;
+      const ended = endsRestore === undefined ? [] : parseKeyspaceList(endsRestore, keyspaces);
       const wanted = parseDefinitions(call.body);
       const libraries = await restoreLibraries(call, wanted.libraries, existing);
       const indexes: DefinitionOutcome[] = [];
@@ -67,6 +75,7 @@ export const DEFINITION_ROUTES = [
       const settings = await restoreSettings(call, wanted.settings ?? {}, existing);
       // Users are restored last, because that may revoke the caller's permissions.
       const users = await restoreUsers(wanted.users, call.view.resp.info.access, existing);
+      if (ended.length > 0) await loads.restores.end(ended);
       return { libraries, ...(wanted.indexes && { indexes }), settings, users };
     },
   }),

@@ -11,6 +11,7 @@ import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.t
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { pagedStringError } from '../../../parts/datatypes/strings/paged-string.ts';
 import type { ChangeResponse } from '../../../server/api/keyspaces.ts';
+import type { UnfinishedRestoresResponse } from '../../../server/api/loads.ts';
 import type {
   DefinitionOutcomes,
   Definitions,
@@ -73,6 +74,7 @@ const PAUSE_MS = 500;
 /** Number of keys that one request compares with a pattern. */
 const SEARCHED_KEYS = 10_000;
 const DEFINITIONS = '/v1/definitions';
+const RESTORES = '/v1/restores';
 
 /** Transient errors, after which a retry may succeed. */
 export const TRANSIENT_ERRORS: readonly ErrorCode[] = [
@@ -154,8 +156,34 @@ export class ClusterCopies {
     return this.#json('GET', DEFINITIONS);
   }
 
-  restoreDefinitions(all: Definitions, existing: ExistingPolicy): Promise<DefinitionOutcomes> {
-    return this.#json('POST', `${DEFINITIONS}${queryOf({ existing })}`, all);
+  /** Includes endRestore(), because the restored users may refuse any later request. */
+  restoreDefinitions(
+    all: Definitions,
+    existing: ExistingPolicy,
+    endedKeyspaces: readonly string[],
+  ): Promise<DefinitionOutcomes> {
+    const endsRestore = endedKeyspaces.join(',') || undefined;
+    return this.#json('POST', `${DEFINITIONS}${queryOf({ existing, endsRestore })}`, all);
+  }
+
+  /** Returns the sources by their keyspaces, or undefined if the cluster keeps no records yet. */
+  async unfinishedRestores(): Promise<Map<string, string> | undefined> {
+    try {
+      const { sources } = await this.#json<UnfinishedRestoresResponse>('GET', RESTORES);
+      return sources && new Map(Object.entries(sources));
+    } catch (error) {
+      if (isUnknownRoute(error)) return undefined;
+      throw error;
+    }
+  }
+
+  async beginRestore(sources: ReadonlyMap<string, string>): Promise<void> {
+    if (sources.size > 0) await this.#json('POST', RESTORES, Object.fromEntries(sources));
+  }
+
+  async endRestore(names: readonly string[]): Promise<void> {
+    if (names.length === 0) return;
+    await this.#json('DELETE', `${RESTORES}${queryOf({ keyspaces: names.join(',') })}`);
   }
 
   digests(keyspace: string): Promise<Digests> {
@@ -260,6 +288,11 @@ function missingOptionsError(): KvorumError {
   const why = 'the node runs an earlier release, which cannot restore with --dry-run or --match';
   const fix = 'That node has changed nothing. Upgrade it, or name an upgraded node with --url.';
   return new KvorumError('NOT_UPGRADED', why, fix);
+}
+
+/** Whether the node runs an earlier release, which lacks the route of the request. */
+export function isUnknownRoute(error: unknown): boolean {
+  return hasCode(error, 'BAD_OPTION') && error.message.includes('runs a release that');
 }
 
 export function isTransient(error: unknown): boolean {

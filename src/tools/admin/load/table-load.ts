@@ -6,7 +6,7 @@ import { hasCode } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import type { BatchResult } from '../../../cluster/keyspace/load/load-batch.ts';
 import type { BegunLoad, LoadResponse } from '../../../server/api/loads.ts';
-import { type ClusterCopies, isTransient } from '../backup/cluster-copies.ts';
+import { type ClusterCopies, isTransient, isUnknownRoute } from '../backup/cluster-copies.ts';
 import { keyspacePath, queryOf } from '../http-request.ts';
 import { retry } from '../retry.ts';
 
@@ -56,8 +56,7 @@ export class TableLoad {
       const { load, refusal = '' } = await cluster.requestJson<LoadResponse>(request);
       return load === undefined ? { refusal } : new TableLoad(cluster, keyspace, load);
     } catch (error) {
-      const isOld = hasCode(error, 'BAD_OPTION') && error.message.includes('runs a release that');
-      if (isOld) return { refusal: 'the node runs an earlier release' };
+      if (isUnknownRoute(error)) return { refusal: 'the node runs an earlier release' };
       if (hasCode(error, 'NOT_PERMITTED')) {
         return { refusal: 'the user may not RESTORE all keys of the keyspace' };
       }

@@ -1,44 +1,56 @@
-// Recognizes a cluster in which a restore of a backup was interrupted, so that the same command may
-// continue it. Slots are restored in their order, so such a cluster has a keyspace whose first
-// slots equal the backup, and whose last slots are empty although the backup has keys there.
+// Lets the same command continue an interrupted restore. A restore that needs empty keyspaces has
+// the cluster record its source until it ends (cluster/keyspace/load/unfinished-restores.ts).
 
-import { SLOT_COUNT } from '../../../base/ids.ts';
-import { addCounts } from '../../../cluster/node/backup-format.ts';
-import { type Manifest, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
-import type { BackupStore } from '../backup/backup-store.ts';
+import { createHash } from 'node:crypto';
+import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
+import type { Manifest, SavedKeyspace } from '../backup/backup-directory.ts';
 import type { ClusterCopies } from '../backup/cluster-copies.ts';
-import type { SavedSlots } from '../backup/saved-slots.ts';
-import { findChangedSlots } from '../backup/slot-reader.ts';
-import { readRestorePortions } from './restore-portions.ts';
 
-/** No client empties this many last slots by chance, nor has this many first slots unchanged. */
-const SLOTS_MIN = 20;
-
-interface Source {
-  readonly store: BackupStore;
+/** See RestoreRequest. */
+interface RecordedRequest {
   readonly manifest: Manifest;
   readonly cluster: ClusterCopies;
-  readonly slots: SavedSlots;
+  readonly extent: RestoreExtent | undefined;
+  readonly match?: string | undefined;
+  readonly isDryRun?: boolean | undefined;
 }
 
-export async function isInterruptedRestore(source: Source, saved: SavedKeyspace): Promise<boolean> {
-  const { cluster, manifest, store } = source;
-  const layers = source.slots.of(saved.number);
-  const { digests, time } = await cluster.digests(saved.name);
-  const used = findChangedSlots(digests, () => 0n);
-  const lastUsed = used.at(-1) ?? SLOT_COUNT;
-  if ([...layers.keys()].filter((slot) => slot > lastUsed).length < SLOTS_MIN) return false;
-  const flushed = saved.flushed ?? 0;
-  const contents = {
-    store,
-    layers,
-    savedAtMs: timeOf(manifest),
-    flushed,
-    onDamaged: () => undefined,
-  };
-  const sum = { written: 0, deleted: 0, left: 0 };
-  for await (const { parts } of readRestorePortions(contents, used.slice(0, SLOTS_MIN))) {
-    addCounts(sum, await cluster.restore(saved.name, { extent: 'all', time, dryRun: true }, parts));
+export interface RestoreRecords {
+  /** The keyspaces in which the same restore was interrupted. */
+  readonly interrupted: readonly string[];
+  /** The sources to record before the first key is written, by the names of their keyspaces. */
+  readonly toBegin: ReadonlyMap<string, string>;
+  /** The keyspaces whose records end with this restore. */
+  readonly toEnd: readonly string[];
+}
+
+export async function planRecords(
+  request: RecordedRequest,
+  keyspaces: readonly SavedKeyspace[],
+): Promise<RestoreRecords> {
+  const { cluster, extent, isDryRun, match } = request;
+  const unfinished = await cluster.unfinishedRestores();
+  const interrupted: string[] = [];
+  const toBegin = new Map<string, string>();
+  const toEnd: string[] = [];
+  if (unfinished === undefined) return { interrupted, toBegin, toEnd };
+  for (const saved of keyspaces) {
+    const { name } = saved;
+    const source = identifySource(request, saved);
+    const recorded = unfinished.get(name);
+    if (recorded === source) interrupted.push(name);
+    // A restore of some keys does not take the place of another restore.
+    const isBesideOther = match !== undefined && recorded !== undefined && recorded !== source;
+    if (isDryRun || isBesideOther) continue;
+    if (extent === undefined) toBegin.set(name, source);
+    if (extent === undefined || recorded !== undefined) toEnd.push(name);
   }
-  return sum.left >= SLOTS_MIN && sum.written + sum.deleted === 0;
+  return { interrupted, toBegin, toEnd };
+}
+
+/** The result is the same for a copy of the backup in another location. */
+function identifySource({ manifest, match }: RecordedRequest, saved: SavedKeyspace): string {
+  const { begunAt, clusterId, clusterUuid, number } = manifest;
+  const identity = [clusterUuid ?? clusterId, number, begunAt, saved.number, match];
+  return createHash('sha256').update(JSON.stringify(identity)).digest('hex');
 }

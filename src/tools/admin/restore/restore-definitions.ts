@@ -26,20 +26,27 @@ const DEFAULT_USER_RESTORED =
 
 /**
  * Restores the definitions and compares the keyspaces. With `onlyKeyspace`, only that keyspace is
- * compared, and only its indexes are written.
+ * compared, and only its indexes are written. This ends the restore of the keyspaces in `toEnd`.
  */
 export async function restoreDefinitions(
   cluster: ClusterCopies,
   saved: SavedDefinitions,
-  options: { readonly existing: ExistingPolicy; readonly onlyKeyspace: string | undefined },
+  options: {
+    readonly existing: ExistingPolicy;
+    readonly onlyKeyspace: string | undefined;
+    readonly toEnd: readonly string[];
+  },
 ): Promise<RestoredDefinitions> {
-  const { existing, onlyKeyspace } = options;
+  const { existing, onlyKeyspace, toEnd } = options;
   const chosen = saved.keyspaces.filter(({ name }) => name === (onlyKeyspace ?? name));
   const keyspaces = compareKeyspaces(chosen, await cluster.keyspaces());
   const wanted = selectDefinitions(saved, onlyKeyspace);
-  if (describeSaved(wanted).length === 0) return { keyspaces, users: [], libraries: [] };
+  if (describeSaved(wanted).length === 0) {
+    await cluster.endRestore(toEnd);
+    return { keyspaces, users: [], libraries: [] };
+  }
   const outcomes = await cluster
-    .restoreDefinitions(wanted, existing)
+    .restoreDefinitions(wanted, existing, toEnd)
     .catch((error) => refuseAll(wanted, messageOf(error)));
   // A node of an earlier release ignores the indexes.
   const { indexes } = refuseAll(wanted, 'the node must be upgraded first');

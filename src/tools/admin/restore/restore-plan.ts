@@ -12,7 +12,7 @@ import type { BackupStore } from '../backup/backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';
 import { LayerReader, sortSlots } from '../backup/layer-reader.ts';
 import { SavedSlots } from '../backup/saved-slots.ts';
-import { isInterruptedRestore } from './interrupted-restore.ts';
+import { planRecords, type RestoreRecords } from './interrupted-restore.ts';
 import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
 
@@ -59,6 +59,7 @@ export interface RestorePlan extends Selection {
   readonly untouched: readonly string[];
   /** Whether existing keys are accepted because they come from an interrupted restore. */
   readonly isContinuation: boolean;
+  readonly records: RestoreRecords;
 }
 
 export interface PlannedKeyspace {
@@ -120,12 +121,21 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
     const isNew = planned.includes(target);
     keyspaces.push({ saved, dropped, isNew });
   }
-  const isContinuation = extent === undefined && (await refuseKeys(selection, keyspaces));
+  const records = await planRecords(
+    request,
+    keyspaces.map(({ saved }) => saved),
+  );
+  const { interrupted } = records;
+  const isContinuation = extent === undefined && interrupted.length > 0;
+  if (extent === undefined) {
+    const others = keyspaces.filter(({ saved }) => !interrupted.includes(saved.name));
+    await refuseKeys(selection, others);
+  }
   const untouched: string[] = [];
   for (const { name } of isReplacingAll(request) ? current : []) {
     if (!includesName(chosen, name) && (await hasObjects(cluster, name))) untouched.push(name);
   }
-  return { ...selection, steps, keyspaces, untouched, isContinuation };
+  return { ...selection, steps, keyspaces, untouched, isContinuation, records };
 }
 
 /** Returns the keyspaces to restore under their names in the cluster, and what to define first. */
@@ -180,29 +190,24 @@ async function refuseMissing(selection: Selection, missing: readonly SavedKeyspa
   throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
 }
 
-/**
- * Rejects with BAD_OPTION if the restore would mix saved keys with existing selected keys. Resolves
- * with whether there are keys that an interrupted restore has written.
- */
+/** Rejects with BAD_OPTION if the restore would mix saved keys with existing selected keys. */
 async function refuseKeys(selection: Selection, keyspaces: readonly PlannedKeyspace[]) {
-  const { request, slots } = selection;
-  const { cluster, match } = request;
-  let name: string | undefined;
+  const { cluster, match } = selection.request;
   for (const { saved } of keyspaces.filter(({ isNew }) => !isNew)) {
     if (!(await hasObjects(cluster, saved.name))) continue;
     if (await cluster.isEmpty(saved.name, match)) continue;
     if (match !== undefined && !(await hasSelectedKey(selection, saved))) continue;
-    if (match === undefined && (await isInterruptedRestore({ ...request, slots }, saved)))
-      return true;
-    name ??= saved.name;
+    throw existingKeysError(saved.name, match);
   }
-  if (name === undefined) return false;
+}
+
+function existingKeysError(name: string, match: string | undefined): KvorumError {
   const keys = match === undefined ? 'keys' : 'matching keys';
   const fix =
     'Nothing was changed. Add --missing to write only absent keys or to continue an ' +
     `interrupted restore, or --replace to revert all ${keys} to the backup, which deletes ` +
     'the keys created since. --dry-run shows the effect of either option.';
-  throw badOption(`the keyspace "${name}" has ${keys}`, fix);
+  return badOption(`the keyspace "${name}" has ${keys}`, fix);
 }
 
 /** Whether the keyspace has keys or tombstones. */

@@ -57,6 +57,7 @@ export async function restoreKeys(
   const loads = new Map<PlannedKeyspace, TableLoad>();
   try {
     await beginLoads(plan, loads, onNote);
+    await plan.request.cluster.beginRestore(plan.records.toBegin);
     const keyspaces: ComparedKeyspace[] = [];
     for (const keyspace of plan.keyspaces) {
       keyspaces.push({ ...(await compareSlots(plan, keyspace)), load: loads.get(keyspace) });

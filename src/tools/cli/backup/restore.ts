@@ -74,8 +74,8 @@ Examples:
   $ kvorum restore /backups/shop --print-keyspaces >> kvorum.toml
 
 The cluster may have any number of nodes. Client writes during the restore are kept, except in a
-linearizable keyspace: stop its clients first. If the restore is interrupted, repeat it with
---missing or --replace. KVORUM_URL is the default for --url.
+linearizable keyspace: stop its clients first. If the restore is interrupted, repeat the same
+command. KVORUM_URL is the default for --url.
 ${S3_HELP}
 Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
 
@@ -217,10 +217,14 @@ async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
     if (saved !== undefined) print(describeSaved(selectDefinitions(saved, keyspace?.name)));
     print(['This was a dry run. Nothing was changed.']);
   }
-  if (isDryRun || saved === undefined) return { created, keyspaces, omitted: [] };
+  const { toEnd } = plan.records;
+  if (isDryRun || saved === undefined) {
+    await cluster.endRestore(toEnd);
+    return { created, keyspaces, omitted: [] };
+  }
   const existing = flags.replace ? 'replace' : flags.missing ? 'keep' : 'refuse';
   const onlyKeyspace = keyspace?.name;
-  const definitions = await restoreDefinitions(cluster, saved, { existing, onlyKeyspace });
+  const definitions = await restoreDefinitions(cluster, saved, { existing, onlyKeyspace, toEnd });
   print(describeRestored(definitions));
   return { created, keyspaces, definitions, omitted: listOmitted(definitions) };
 }

@@ -1,0 +1,57 @@
+// Routes through which a restore records its begin and its end, so that the same command may
+// continue it (keyspace/load/unfinished-restores.ts).
+
+import Type from 'typebox';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { findKeyspace, type Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { RestoreSources, UnfinishedRestoresResponse } from '../../api/loads.ts';
+import { exactObject, text } from '../../api/schema.ts';
+import { NO_KEYSPACE, route } from '../route.ts';
+
+export const RESTORE_ROUTES = [
+  route('GET /v1/restores', {
+    id: 'listRestores',
+    summary: 'List the restores that have begun and not ended',
+    returns: ['The unfinished restores.', UnfinishedRestoresResponse],
+    async run({ node, view }) {
+      const sources = await node.loads.restores.list();
+      if (sources === undefined) return {};
+      const named = view.store.keyspaces.flatMap(({ name, number }) => {
+        const source = sources.get(number);
+        return source === undefined ? [] : [[name, source] as const];
+      });
+      return { sources: Object.fromEntries(named) };
+    },
+  }),
+  route('POST /v1/restores', {
+    id: 'beginRestore',
+    summary: 'Record that a restore has begun',
+    description: 'The record of a keyspace lasts until the restore ends, or until a flush.',
+    body: RestoreSources,
+    returns: ['The records are durable.', Type.Object({})],
+    problems: NO_KEYSPACE,
+    async run({ node, body, view }) {
+      const sources = Object.entries(body).map(([name, source]) => {
+        return [findKeyspace(view.store.keyspaces, name).number, source] as const;
+      });
+      await node.loads.restores.begin(new Map(sources));
+      return {};
+    },
+  }),
+  route('DELETE /v1/restores', {
+    id: 'endRestore',
+    summary: 'Record that a restore has ended',
+    query: exactObject({ keyspaces: text('The names of its keyspaces, separated by commas.') }),
+    returns: ['The restore has ended.', Type.Object({})],
+    problems: NO_KEYSPACE,
+    async run({ node, query, view }) {
+      await node.loads.restores.end(parseKeyspaceList(query.keyspaces, view.store.keyspaces));
+      return {};
+    },
+  }),
+];
+
+/** Throws NO_SUCH_KEYSPACE. */
+export function parseKeyspaceList(names: string, all: readonly Keyspace[]): KeyspaceNumber[] {
+  return names.split(',').map((name) => findKeyspace(all, name).number);
+}

@@ -1,0 +1,141 @@
+// The same command finishes a restore that was killed at any of its requests.
+
+import { deepEqual, equal, match } from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { after, before, beforeEach, test } from 'node:test';
+import {
+  PROGRAM,
+  type RunningCluster,
+  type RunningNode,
+  runKvorum,
+  startCluster,
+} from '../support/cluster-fixture.ts';
+
+const SECOND_KEYSPACE = /^POST \/v1\/keyspaces\/siblings\/loads\/\d+\/batches/;
+const DEFINITIONS = /^POST \/v1\/definitions/;
+
+let cluster: RunningCluster;
+
+const first = () => cluster.nodes[0] as RunningNode;
+const location = () => join(cluster.directory, 'backups');
+
+before(async () => {
+  cluster = await startCluster({ nodes: 3 });
+  await send('MSET a saved b saved', 'SELECT 1', 'SET c saved', 'ACL SETUSER report on >x');
+  for (const _ of [1, 2]) {
+    const { code, stderr } = await runKvorum(['backup', location(), '--url', first().url]);
+    equal(code, 0, stderr);
+  }
+});
+
+beforeEach(() => send('FLUSHALL', 'ACL DELUSER report'));
+
+after(() => cluster.stop());
+
+/** Sends the commands on one connection, and returns the last reply as text. */
+async function send(...lines: string[]): Promise<string> {
+  const connection = await cluster.connect(0);
+  let reply: unknown;
+  for (const line of lines) reply = await connection.sendWords(line.split(' '));
+  await connection.close();
+  return String(reply);
+}
+
+async function restore(...flags: string[]): Promise<string> {
+  const args = ['restore', location(), '--url', first().url, ...flags];
+  const { code, stderr } = await runKvorum(args);
+  equal(code, 0, stderr);
+  return stderr;
+}
+
+async function assertRefused(...flags: string[]): Promise<void> {
+  const args = ['restore', location(), '--url', first().url, ...flags];
+  const { code, stderr } = await runKvorum(args);
+  match(stderr, /the keyspace "\w+" has keys/);
+  equal(code, 2);
+}
+
+/** Runs a restore through a proxy, which kills it instead of forwarding this request. */
+async function killAt(fatal: RegExp, ...flags: string[]): Promise<void> {
+  const proxy = createServer((incoming, outgoing) => {
+    const { headers, method, url } = incoming;
+    if (fatal.test(`${method} ${url}`)) return void child.kill('SIGKILL');
+    const forwarded = request(`${first().httpUrl}${url}`, { method, headers }, (response) => {
+      response.pipe(outgoing.writeHead(response.statusCode as number, response.headers));
+    });
+    incoming.pipe(forwarded.on('error', () => outgoing.destroy()));
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const args = [PROGRAM, 'restore', location(), '--url', url, ...flags];
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'ignore', 'pipe'] });
+  const [stderr, [, signal]] = await Promise.all([text(child.stderr), once(child, 'close')]);
+  proxy.close().closeAllConnections();
+  equal(signal, 'SIGKILL', stderr);
+}
+
+test('it continues between two keyspaces, after writes and a crash of all nodes', async () => {
+  await killAt(SECOND_KEYSPACE);
+  deepEqual([await send('DBSIZE'), await send('SELECT 1', 'DBSIZE')], ['2', '0']);
+  await send('SET a own', 'SELECT 1', 'SET d own');
+  await Promise.all(cluster.nodes.map((_, index) => cluster.kill(index, 'SIGKILL')));
+  await Promise.all(cluster.nodes.map((_, index) => cluster.restart(index)));
+  await first().sees(3);
+  await assertRefused('--backup', '1');
+  match(await restore(), /Continuing an interrupted restore/);
+  equal(await send('MGET a b'), 'own,saved');
+  equal(await send('SELECT 1', 'MGET c d'), 'saved,own');
+  await assertRefused();
+});
+
+test('it continues after the last key, and after a restore of single keys', async () => {
+  await killAt(DEFINITIONS);
+  await send('DEL a');
+  await restore('--match', 'a');
+  equal(await send('ACL USERS'), 'default');
+  await restore();
+  equal(await send('ACL USERS'), 'default,report');
+});
+
+test('a flush or a restore with --missing ends an interrupted restore', async () => {
+  await killAt(SECOND_KEYSPACE);
+  await send('FLUSHDB', 'SET other own');
+  await assertRefused();
+  await send('FLUSHDB');
+  await killAt(SECOND_KEYSPACE);
+  await restore('--missing', '--keys-only');
+  await assertRefused();
+});
+
+test('a node that has missed the end of a restore does not continue it', async () => {
+  await killAt(SECOND_KEYSPACE);
+  await cluster.kill(2);
+  await first().sees(2);
+  await restore();
+  await cluster.restart(2);
+  const returned = cluster.nodes[2] as RunningNode;
+  await returned.sees(3);
+  deepEqual(await (await fetch(`${returned.httpUrl}/v1/restores`)).json(), { sources: {} });
+});
+
+test('a restore ends although its users lock the command out', async () => {
+  const { httpUrl, url } = first();
+  const withPassword = url.replace('//', '//default:secret@');
+  const connection = await cluster.connect(0);
+  await connection.send('SET', 'a', 'saved');
+  equal(await connection.send('ACL', 'SETUSER', 'default', 'resetpass', '>secret'), 'OK');
+  equal((await runKvorum(['backup', location(), '--url', withPassword])).code, 0);
+  equal(await connection.send('ACL', 'SETUSER', 'default', 'nopass'), 'OK');
+  await connection.close();
+  await send('FLUSHALL');
+  await killAt(DEFINITIONS);
+  await restore('--replace');
+  equal((await fetch(`${httpUrl}/v1/restores`)).status, 401);
+  const headers = { authorization: 'Bearer secret' };
+  deepEqual(await (await fetch(`${httpUrl}/v1/restores`, { headers })).json(), { sources: {} });
+});
