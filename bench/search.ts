@@ -11,10 +11,13 @@ import { parseArgs } from 'node:util';
 import { ReplyError, type RespValue } from '../src/tools/client/reply-parser.ts';
 import { BatchConnection, type Command } from '../test/support/clients/batch-connection.ts';
 import { type RunningNode, startCluster } from '../test/support/cluster-fixture.ts';
+import { table } from './cluster/markdown.ts';
+import { writePart } from './figures-page.ts';
 import { describeMachine } from './machine.ts';
 import { median } from './median.ts';
 
-export const USAGE = '[--documents 10000,100000] [--dimensions 384] [--nodes 3] [--queries 200]';
+export const USAGE =
+  '[--documents 10000,100000] [--dimensions 384] [--nodes 3] [--queries 200] [--write]';
 
 const RESULTS = 10;
 const TEXT_WORDS = 20;
@@ -39,6 +42,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
       dimensions: { type: 'string', default: '384' },
       nodes: { type: 'string', default: '3' },
       queries: { type: 'string', default: '200' },
+      write: { type: 'boolean', default: false },
     },
   });
   print(describeMachine());
@@ -54,9 +58,9 @@ export async function run(print: (line: string) => void, args: readonly string[]
       rows.set(label, [...(rows.get(label) ?? []), figure]);
     }
   }
-  for (const [label, figures] of rows) {
-    print(label.padEnd(56) + figures.map((figure) => figure.padStart(20)).join(''));
-  }
+  const lines = table(Array.from(rows, ([label, figures]) => [label, ...figures]));
+  print(lines.join('\n'));
+  if (values.write) writePart('search', lines, true);
 }
 
 async function measure(workload: Workload): Promise<Record<string, string>> {
@@ -93,7 +97,7 @@ async function measure(workload: Workload): Promise<Record<string, string>> {
     });
     return {
       [`documents, with vectors of ${dimensions} dimensions`]: documents.toLocaleString('en'),
-      'from FT.CREATE to the first result': `${(buildMs / 1_000).toFixed(1)} s`,
+      'from `FT.CREATE` to the first result': `${(buildMs / 1_000).toFixed(1)} s`,
       'from the start of a stopped node to its first result': `${(restartMs / 1_000).toFixed(1)} s`,
       'memory of the index': `${((mebibytes * 1024 ** 2) / 1e6).toFixed(0)} MB`,
       'a tag query with ten results: median, p99': tagLatency,
