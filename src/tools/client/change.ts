@@ -4,7 +4,6 @@ import {
   type CollectionType,
   forSingleValues,
   parseCollectionType,
-  type SingleValueType,
 } from '../../base/data-types.ts';
 import type { KvorumError } from '../../base/errors.ts';
 import type { Bytes, CancelSignal } from './kv-reply.ts';
@@ -50,8 +49,8 @@ type AnyCollectionChange =
   | CollectionChange<'zset', { member: Bytes; score: number }>
   /** The entries, without consumer groups. In `fields`, names and values alternate. */
   | CollectionChange<'stream', { id: string; fields: Bytes[] }>
-  /** The only item is the whole value, such as the text of a JSON document. */
-  | CollectionChange<SingleValueType, Bytes>;
+  /** The only item is the text of the document. */
+  | CollectionChange<'json', Bytes>;
 
 export type Change =
   /** Discard the copy and the stored cursor. All existing keys follow. */
