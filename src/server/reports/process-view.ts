@@ -65,4 +65,5 @@ export interface ObservedNode {
   /** Returns the condition because of which clients should use another machine, if any. */
   findReasonToYield(): HealthCondition | undefined;
   readonly members: MemberChanges;
+  readonly addressGuard: { readonly isMeetingMembers: boolean };
 }

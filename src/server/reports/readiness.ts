@@ -40,6 +40,9 @@ function findReasonToRefuse(
   served: ServedRequests,
   kinds: readonly RequestKind[],
 ): string | undefined {
+  if (!served.hasQuorum && node.addressGuard.isMeetingMembers) {
+    return 'this node has not yet reached the members that have moved';
+  }
   if (kinds.some((kind) => served[kind] !== 'none')) return node.findReasonToYield()?.problem;
   const why = served.hasQuorum
     ? 'the disks of too many nodes are full or unusable'

@@ -55,6 +55,8 @@ import { RefusedNodes } from './refused-nodes.ts';
 const ROUND_MS = 250;
 /** An ordinary move takes less time, and is not worth a warning in the log. */
 const USUAL_MOVE_MS = 5_000;
+/** A starting node waits as long for a quorum. */
+const MEETING_MS = 5_000;
 /** Silence after which another process with this node's identity counts as gone. */
 const TWIN_MS = 2_000;
 
@@ -86,6 +88,8 @@ export class AddressGuard {
   /** The write of a refusal or of an admission, while it is under way. A refusal stays. */
   #ending: Promise<void> | undefined;
   #isClosed = false;
+  /** When this node has last followed the members that have moved. */
+  #followedMs = Number.NEGATIVE_INFINITY;
   readonly #admitted = Promise.withResolvers<void>();
   /** The address at which this process listens, which a topology cannot change. */
   readonly #address: Address;
@@ -269,6 +273,11 @@ export class AddressGuard {
     if (why !== undefined) log.warn('suspended', { why });
   }
 
+  /** Whether this node has just followed a moved majority, and may not have reached all of it. */
+  get isMeetingMembers(): boolean {
+    return this.#dependencies.clock.monotonicMs() - this.#followedMs < MEETING_MS;
+  }
+
   #judge(move: OwnMove): void {
     if (this.#ending !== undefined || this.#isClosed) return;
     const verdict = move.judge();
@@ -298,8 +307,9 @@ export class AddressGuard {
   }
 
   async #follow(uuid: Buffer, peer: Address): Promise<void> {
-    const { identity, log } = this.#dependencies;
+    const { clock, identity, log } = this.#dependencies;
     if (!(await this.#recordAdmission(uuid))) return;
+    this.#followedMs = clock.monotonicMs();
     log.info('following the members that have moved', { peer, uuid: identity.uuid });
   }
 
