@@ -178,6 +178,7 @@ class RoutineRun {
     const { events } = this.#plan;
     // A node of 0.5.0 disconnects the subscribers of its expiries when it stops.
     if (events[0] === UPGRADE) await this.#playEvent(UPGRADE);
+    this.#application.isUpgraded = true;
     this.#subscribers.followKeyspaceEvents();
     for (const name of events.filter((each) => each !== UPGRADE)) await this.#playEvent(name);
     await this.#world.sleep(QUIET_MS);
