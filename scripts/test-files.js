@@ -15,6 +15,8 @@ const ISOLATED = /^(test(?!\/differential)|bench|src\/\w+\/(host|cli|client|merg
 /** Top-level hooks, mocks other than `t.mock` and the allocation guard affect a whole process. */
 const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^import .*\bmock\b.* 'node:test'|refuseLargeAllocations/m;
+/** These files mostly wait for other processes, so a shared process would gain nothing. */
+const STARTS_PROCESSES = /\/mutant-hunt\.ts';$/m;
 /** A long file takes about this many times as long as a quick file. */
 const LONG_FILE_WEIGHT = 8;
 /** Tests that use only simulated time or no time at all. */
@@ -135,6 +137,7 @@ export function isInstrumented(file) {
 function mayShareProcess(file) {
   // A promise hook disables optimizations of V8 for the rest of the process.
   if (read(file).includes('promiseHooks')) return false;
+  if (STARTS_PROCESSES.test(read(file))) return false;
   if (ISOLATED.test(file) || isInstrumented(file) || PROCESS_WIDE.test(read(file))) return false;
   return suiteOf(file) === 'quick' || (suiteOf(file) === 'long' && kindOf(file) === 'simulated');
 }
