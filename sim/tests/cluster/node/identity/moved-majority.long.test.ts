@@ -1,8 +1,9 @@
 // Tests that a majority serves at new addresses, and that the other members follow it later.
 
-import { equal, notEqual } from 'node:assert/strict';
+import { equal, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../../../../src/base/ids.ts';
+import { readinessOf } from '../../../../../src/server/reports/readiness.ts';
 import { AddressScenario, memberOn } from '../../../../scenarios/test-address-scenario.ts';
 
 /** Moves the first nodes of the list, and writes through them. */
@@ -123,4 +124,23 @@ test('a member that has missed a move makes a majority with one that has not', a
   s.move('z', 'r');
   await s.start('r', 'p q r');
   await s.expectNoSuspicion('p q r');
+});
+
+test('a member that follows is ready only when it has a quorum for every slot', async () => {
+  const s = await AddressScenario.begin(1, 'a b c d e f');
+  s.crash('f');
+  await moveMajority(s, 'a b c d e', 'v w x y z f');
+  await s.start('f', 'a b c d e f');
+  const node = s.node('f');
+  let partialCount = 0;
+  await s.world.runUntil(() => {
+    const { hasQuorum, isReady, reads } = readinessOf({
+      stage: () => 'serving',
+      running: () => node,
+    });
+    if (node.addressGuard.isMeetingMembers && reads === 'some') partialCount += 1;
+    ok(hasQuorum || !isReady);
+    return isReady;
+  }, 30_000);
+  ok(partialCount > 0, 'the node has reached all members at once');
 });
