@@ -86,8 +86,17 @@ type Change = (topology: AgreedTopology) => AgreedTopology;
 
 export class Moves {
   readonly counts: MoveCounts = {
-    ...{ joined: 0, replaced: 0, left: 0, lost: 0, resized: 0, cancelled: 0, repartitioned: 0 },
-    ...{ cancelledWithout: 0, recopied: 0, created: 0, dropped: 0 },
+    joined: 0,
+    replaced: 0,
+    left: 0,
+    lost: 0,
+    resized: 0,
+    cancelled: 0,
+    repartitioned: 0,
+    cancelledWithout: 0,
+    recopied: 0,
+    created: 0,
+    dropped: 0,
   };
   readonly keyspaces: KeyspaceChurn;
   readonly #dependencies: MoveDependencies;
