@@ -224,6 +224,21 @@ test('search indexes take their memory from the memtables and the block cache', 
   equal(engine.memory.usage().memtables, memtables);
 });
 
+test('dropping a search index keeps the block cache, and causes no warning', async () => {
+  const server = new TestServer();
+  const engine = await server.restart({ memoryBytes: 1024 * 1024 });
+  engine.memory.setSearchUsage(engine.memory.searchBytesMax);
+  const keys = Array.from({ length: 300 }, (_, n) => put(`key ${n}`, String(n).padEnd(4_000)));
+  for (const key of keys) await server.settle(engine.write([key]).durable);
+  await server.world.runFor(2_000);
+  for (const key of keys) await server.settle(Promise.resolve(engine.get(key)));
+  const cachedBytes = engine.stats().blockCacheBytes;
+  ok(cachedBytes > engine.memory.totalBytes / 8, `${cachedBytes} bytes are cached`);
+  engine.memory.setSearchUsage(0);
+  const isWarned = server.world.logLines().some(({ event }) => event === 'memory-too-small');
+  deepEqual([engine.stats().blockCacheBytes, isWarned], [cachedBytes, false]);
+});
+
 test('the job thread counts against the budget, unless the budget is small', async () => {
   const MIB = 1024 * 1024;
   const reservedMib: number[] = [];

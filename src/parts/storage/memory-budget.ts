@@ -100,6 +100,8 @@ export class MemoryBudget {
 
   /** Records the size of the search indexes, and resizes the memtables to make room for them. */
   setSearchUsage(bytes: number): void {
+    // The part that shrinks is recorded first, or the budget would seem exceeded in between.
+    if (bytes < (this.#usage.get('search') ?? 0)) this.setUsage('search', bytes);
     const stepBytes = this.totalBytes * MEMTABLES_STEP_SHARE;
     const steps = Math.min(bytes, this.searchBytesMax) / stepBytes;
     // Growing back half a step late keeps an index near a boundary from resizing them repeatedly.
