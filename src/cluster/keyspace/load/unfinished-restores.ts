@@ -1,7 +1,9 @@
 // Remembers which restore has begun in a keyspace and has not ended, so that the same command may
 // continue it although the keyspace has keys. Every live member stores the begin and the end, and
-// the latest record wins. A flush of the keyspace also ends its restore. If all records are lost,
-// the command only asks for `--missing`.
+// the latest record wins. A flush of the keyspace also ends its restore, unless it deletes the keys
+// one by one because a member is down. After such a flush, or if only members that have missed the
+// end respond, the same command continues without asking for `--missing`. If all records are lost,
+// it asks for that option.
 //
 // The records in slot 0 of keyspace 255:
 //
@@ -9,6 +11,7 @@
 //   value   varint time │ bytes source, which is empty after the end │ the flush watermark
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { LOAD_RELEASE } from '../../../base/release.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
@@ -21,6 +24,11 @@ import type { LoadLink, RemoteStep } from './load-link.ts';
 
 const RECORD_KIND = 0x15;
 const ENDED = '';
+const NOT_RECORDED = new KvorumError(
+  'NO_ANSWER',
+  'no member could record the state of the restore',
+  'Run the command again when "kvorum status" shows a healthy cluster.',
+);
 
 interface RestoreRecord {
   readonly keyspace: KeyspaceNumber;
@@ -65,13 +73,17 @@ export class UnfinishedRestores {
     return new Map(latest.entries().filter(([, source]) => source !== ENDED));
   }
 
-  /** Resolves when the records are durable on all members that can store them. */
+  /**
+   * Resolves when the records are durable on all members that can store them. Rejects with
+   * NO_ANSWER if no member can.
+   */
   async begin(sources: ReadonlyMap<KeyspaceNumber, string>): Promise<void> {
     const { replica, view } = this.#context;
     if (!view.hasRelease(LOAD_RELEASE)) return;
     const time = replica.hybridClock.next();
     const records = [...sources].map(([keyspace, source]) => ({ keyspace, time, source }));
-    await this.#link.askLiveMembers((member) => this.#write(member, records));
+    const stored = await this.#link.askLiveMembers((member) => this.#write(member, records));
+    if (stored.size === 0) throw NOT_RECORDED;
   }
 
   end(keyspaces: readonly KeyspaceNumber[]): Promise<void> {
@@ -90,7 +102,7 @@ export class UnfinishedRestores {
   }
 
   async #writeRecords(records: readonly RestoreRecord[]): Promise<void> {
-    const { engine, watermarks } = this.#context;
+    const { engine, stalls, watermarks } = this.#context;
     const writes = records.map(async ({ keyspace, source, time }) => {
       const before = await this.#readRecord(keyspace);
       if (before !== undefined && before.time > time) return;
@@ -100,7 +112,8 @@ export class UnfinishedRestores {
       writeVector(w, watermarks.keyspaceWatermarkOf(keyspace));
       const growth = before === undefined ? 1 : 0;
       const put = { ...keyOf(keyspace), kind: 'put', value: w.view(), growth } as const;
-      await engine.write([put], time, 'drop').durable;
+      // The end follows the last keys of the restore, which may have filled the memtables.
+      await stalls.run(put.value.length, () => engine.write([put], time, 'drop').durable);
     });
     await Promise.all(writes);
   }
