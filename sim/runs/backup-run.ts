@@ -16,7 +16,7 @@ import {
   type SavedParts,
 } from '../cluster/take-backup.ts';
 import { BackupWorkload } from '../workloads/backup-workload.ts';
-import { sendDueRequests } from '../workloads/workload.ts';
+import { callAny, sendDueRequests } from '../workloads/workload.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { prepareFaultRun } from './fault-run.ts';
 import type { Report } from './scenario.ts';
@@ -26,9 +26,7 @@ import { SMALL_STORAGE } from './tree-run.ts';
 const FAULTS_MS = 8_000;
 const BACKUP_INTERVAL_MS = 1_000;
 const REQUEST_ATTEMPTS = 6;
-/** A node that crashes never ends its request. */
 const REQUEST_TIMEOUT_MS = 15_000;
-const TIMED_OUT = new KvorumError('NO_ANSWER', 'the node did not respond', 'Try another node.');
 /** A write that fallbacks have acknowledged may be missing from a backup, as from any read. */
 const STRICT_KEYSPACE = { ...DEFAULT_KEYSPACE, isSloppy: false };
 
@@ -107,12 +105,8 @@ async function backUp(
   const call: CallNode = async (request) => {
     for (let attempts = 1; ; attempts++) {
       await world.sleep(random.between(0, 200));
-      const node = cluster.node(random.pick(cluster.names));
-      const timeout = world
-        .sleep(node ? REQUEST_TIMEOUT_MS : 0)
-        .then(() => Promise.reject(TIMED_OUT));
       try {
-        return await (node ? Promise.race([request(node), timeout]) : timeout);
+        return await callAny(cluster, { random, timeoutMs: REQUEST_TIMEOUT_MS }, request);
       } catch (error) {
         if (!isFault(error) || attempts === REQUEST_ATTEMPTS) throw error;
       }

@@ -17,16 +17,14 @@ import {
 import { ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 import type { SimRandom } from '../world/sim-random.ts';
-import { connectToAny, outcomeOf, withinTimeout } from './workload.ts';
+import { callAny, connectToAny, outcomeOf, withinTimeout } from './workload.ts';
 
 const KEYS = 120;
 const KEYS_PER_BATCH = 8;
 const CONTESTED_SHARE = 1 / 3;
 /** The load and the clients spread their work over about this time. */
 const DURATION_MS = 6_000;
-/** A node that crashes never ends its request. */
 const REQUEST_TIMEOUT_MS = 5_000;
-const TIMED_OUT = new KvorumError('NO_ANSWER', 'the node did not respond', 'Try another node.');
 const READ_PAUSE_MS = 20;
 const CLIENT_VALUE = 'client';
 
@@ -169,13 +167,10 @@ export class LoadWorkload {
   /** Sends a request to random nodes until it succeeds. */
   async #call<Result>(request: (node: Node) => Promise<Result>): Promise<Result> {
     const { world } = this.#cluster;
+    const options = { random: this.#random, timeoutMs: REQUEST_TIMEOUT_MS };
     for (;;) {
-      const node = this.#cluster.node(this.#random.pick(this.#cluster.names));
-      const timeout = world
-        .sleep(node ? REQUEST_TIMEOUT_MS : 0)
-        .then(() => Promise.reject(TIMED_OUT));
       try {
-        return await (node ? Promise.race([request(node), timeout]) : timeout);
+        return await callAny(this.#cluster, options, request);
       } catch (error) {
         const isFault = error instanceof KvorumError && !hasCode(error, 'BAD_BYTES');
         if (!isFault) throw error;

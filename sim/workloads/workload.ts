@@ -1,5 +1,7 @@
 // The interface and helpers shared by the workloads of a Redis run (redis-run.ts).
 
+import { KvorumError } from '../../src/base/errors.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
 import { type RedisClient, ReplyError, type Value } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 import { ProgressOracle } from '../oracles/progress-oracle.ts';
@@ -37,6 +39,7 @@ export function outcomeOf(reply: Value): Outcome {
 /** A client gives up after this long. It is many times the request timeout of the nodes. */
 const CLIENT_TIMEOUT_MS = 10_000;
 const RECONNECT_MS = 200;
+const TIMED_OUT = new KvorumError('NO_ANSWER', 'the node did not respond', 'Try another node.');
 
 /** Waits for the replies on a connection. A timeout closes it, which fails its commands. */
 export async function withinTimeout<T>(world: SimWorld, client: RedisClient, work: Promise<T>) {
@@ -47,6 +50,20 @@ export async function withinTimeout<T>(world: SimWorld, client: RedisClient, wor
   const result = await work;
   isFinished = true;
   return result;
+}
+
+/**
+ * Runs a request on a random node. Rejects with NO_ANSWER if that node is down, and after the
+ * timeout, because a node that crashes never ends its request.
+ */
+export function callAny<Result>(
+  cluster: RedisCluster,
+  { random, timeoutMs }: { readonly random: SimRandom; readonly timeoutMs: number },
+  request: (node: Node) => Promise<Result>,
+): Promise<Result> {
+  const node = cluster.node(random.pick(cluster.names));
+  const timeout = cluster.world.sleep(node ? timeoutMs : 0).then(() => Promise.reject(TIMED_OUT));
+  return node ? Promise.race([request(node), timeout]) : timeout;
 }
 
 /**
