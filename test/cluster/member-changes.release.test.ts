@@ -76,7 +76,11 @@ test('a node is added, and another one removed', async (t) => {
 
   await t.test('a plan reports how much data would move, and moves nothing', async () => {
     const add = await kvorum('plan', '--add', 'n4');
-    match(add.stdout, /^\d+ slots would move, about .+\nIt joins with: kvorum start --node-id n4 /);
+    match(
+      add.stdout,
+      /^\d+ slots would move, about .+\nNode +Data +Change .*\n(n[123] .*\n){3}n4 /,
+    );
+    match(add.stdout, /\nn4 .*\nIt joins with: kvorum start --node-id n4 /);
     const { status, response: answer } = await request('POST', 'plan', '{"capacity":{"n1":2}}');
     equal(status, 200);
     equal((await request('POST', 'plan', '{"remove":"n9"}')).status, 404);
@@ -139,7 +143,8 @@ test('a node is added, and another one removed', async (t) => {
     await cluster.kill(3);
     await until('n4 is detected as down', async () => !(await isSafe('n1')));
     const plan = await kvorum('plan', '--add', 'n6', '--replace', 'n4');
-    match(plan.stdout, /^\d+ slots would move.*\nIt joins with: .* --replace n4\n$/);
+    match(plan.stdout, /^\d+ slots would move.*\nNode .*\n(n[125] +\S+ \S+ +\+0 B .*\n){3}n6 /);
+    match(plan.stdout, /\nn6 .*\nIt joins with: .* --replace n4\n$/);
     equal((await kvorum('plan', '--replace', 'n4')).code, 2);
     const unknown = cluster.join(0, '--replace', 'n9');
     await rejects(unknown, /the cluster has no node \\*"n9/);
