@@ -85,6 +85,11 @@ test('the upgrade page, on a cluster of the previous release', TOOLS, async (t) 
     const after = await runOnServers(site, READ_PID);
     for (const [index, pid] of before.entries()) notEqual(after[index], pid);
   });
+  await t.test('the proxy gets the checks of this release', async () => {
+    await admin.run('rm cluster/haproxy.cfg\nkvorum init --renew --out cluster');
+    match(await admin.run('cat cluster/haproxy.cfg'), /HEAD.*\/readyz/);
+    await admin.run(`cp cluster/haproxy.cfg proxy/\n${LOAD_PROXY}`);
+  });
   await t.test('a lost directory of init is replaced', async (t) => {
     const [server] = site.servers as [Machine];
     await admin.run(`rm -r cluster\nkvorum init --hosts ${HOSTS} --out cluster`);
