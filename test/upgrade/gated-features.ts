@@ -1,5 +1,5 @@
-// Checks the features whose data the previous release cannot read. They are refused with a reason
-// while any member runs that release, and work once all members have been upgraded.
+// Checks the features whose data or messages the previous release cannot read. They stay off with a
+// reason while any member runs that release, and work once all members have been upgraded.
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
@@ -10,7 +10,9 @@ import {
   type RunningNode,
   runKvorum,
 } from '../support/cluster-fixture.ts';
+import { metricsOf } from '../support/node-metrics.ts';
 import { call } from '../support/sample-collections.ts';
+import { until } from '../support/until.ts';
 
 /** A load needs an empty keyspace, so each import has its own. */
 const IMPORTED_BEFORE = { database: 12, name: 'imported-before' };
@@ -24,8 +26,11 @@ const DOCUMENT = '{"tag":"new","n":9007199254740993}';
 const SET_DOCUMENT = ['JSON.SET', 'gated:1', '$', DOCUMENT];
 const CREATE_INDEX = 'FT.CREATE gated ON JSON PREFIX 1 gated: SCHEMA $.tag AS tag TAG'.split(' ');
 const IN_SCRIPT = ['EVAL', 'return redis.call(unpack(ARGV))', '1', 'gated:1'];
+const NO_LEASES = 'no read leases until all members are upgraded';
+/** So many consecutive reads make a node ask for a lease. */
+const READS = 100;
 
-/** Needs nodes of both releases. */
+/** Needs nodes of both releases, of which the first is upgraded. */
 export async function checkFeaturesAreRefused(cluster: RunningCluster): Promise<void> {
   for (const node of cluster.nodes) {
     const refusal = node.program === PROGRAM ? REFUSAL : /unknown command/;
@@ -39,6 +44,12 @@ export async function checkFeaturesAreRefused(cluster: RunningCluster): Promise<
     equal(await run(node, ['EXISTS', 'gated:1']), 0);
   }
   match(await importKey(cluster, IMPORTED_BEFORE), /Writing key by key.*0\.6\.0/);
+  const upgraded = cluster.nodes[0] as RunningNode;
+  await until('the node says why it has no lease', async () => {
+    const isReported = upgraded.log.includes(NO_LEASES);
+    equal(await countLocalReads(upgraded), 0);
+    return isReported;
+  });
 }
 
 export async function checkFeaturesWork(cluster: RunningCluster): Promise<void> {
@@ -49,6 +60,15 @@ export async function checkFeaturesWork(cluster: RunningCluster): Promise<void> 
   const found = await run(reader, ['FT.SEARCH', 'gated', '@tag:{new}']);
   deepEqual(found, [1, 'gated:1', ['$', DOCUMENT]]);
   doesNotMatch(await importKey(cluster, IMPORTED_AFTER), /key by key/);
+  await until('reads are local', async () => (await countLocalReads(writer)) > 0);
+}
+
+/** Reads a key that no other client uses, and returns the local reads since the node's start. */
+async function countLocalReads(node: RunningNode): Promise<number> {
+  const reads = Array.from({ length: READS }, () => ['GET', 'imported']);
+  const { database, name } = IMPORTED_BEFORE;
+  equal(await run(node, ['SELECT', String(database)], ...reads), name);
+  return (await metricsOf(node))('kvorum_local_reads_total');
 }
 
 /** Imports through the first node, and returns the messages of the command. */

@@ -19,6 +19,7 @@ import { isThorough } from '../support/inputs/test-repeats.ts';
 import { BULLMQ, LibraryRun } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
+import { publishDuring } from './lasting-subscribers.ts';
 import { textOf } from './mixed-commands.ts';
 
 /** Number of writes in each phase of a step. */
@@ -100,7 +101,10 @@ export class Clients {
 
   async upgradeNode(node: number): Promise<void> {
     await waitUntilSafeToStop(this.#cluster, node);
-    await this.interruptNode(node, { signal: 'SIGTERM', change: useNewProgram });
+    const others = this.#cluster.nodes.filter((_, each) => each !== node);
+    await publishDuring(others, () => {
+      return this.interruptNode(node, { signal: 'SIGTERM', change: useNewProgram });
+    });
   }
 
   /** Takes one node down temporarily under load. Only requests to that node may fail. */
@@ -118,7 +122,8 @@ export class Clients {
     }).finally(() => load.stop());
     const complaints = [...load.complaints, ...this.#featureClients.takeFailures()];
     const ofOthers = complaints.filter((each) => others.includes(each.node));
-    // Requests that the other nodes had just forwarded to this node have an unknown outcome.
+    if (signal === 'SIGTERM') deepEqual(ofOthers, []);
+    // Requests that the other nodes had just forwarded to a killed node have an unknown outcome.
     const unexplained = ofOthers.filter(({ text }) => !/indeterminate/i.test(text));
     deepEqual(unexplained, []);
     ok(ofOthers.length <= IN_FLIGHT_MAX, `${ofOthers.length} requests`);

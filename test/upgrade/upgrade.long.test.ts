@@ -102,7 +102,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await ledByNew.edit();
     strings.push(ledByNew);
   });
-  await t.test('documents, indexes and loads wait for the last node, and say so', () => {
+  await t.test('documents, indexes, loads and leases wait for the last node, and say so', () => {
     return checkFeaturesAreRefused(cluster);
   });
   if (isThorough) {
@@ -118,7 +118,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
-  await t.test('documents, indexes and loads work', () => checkFeaturesWork(cluster));
+  await t.test('documents, indexes, loads and leases work', () => checkFeaturesWork(cluster));
   await t.test('the settings of the size limit have survived the upgrade', () => {
     return expectLimit(cluster, { bytes: '0', samples: '12' });
   });
