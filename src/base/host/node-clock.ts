@@ -18,7 +18,7 @@ import type { Clock, Timer } from './host.ts';
 const SLEEP_MS_MAX = 2 ** 31 - 1;
 
 /** A timer of at least this length sleeps 1 ms longer, so that it need not wake up twice. */
-const LONG_TIMER_MS = 100;
+const LONG_TIMER_MS = 20;
 
 /** `about` rounds to a multiple of this, and longer times to a multiple of 2, 4, 8 … times this. */
 const ROUNDING_STEP_MS = 250;
