@@ -40,10 +40,10 @@ export class CostScenario extends RedisScenario {
   /** With `decides`, the cluster makes its first decision while it is empty, as real nodes do. */
   static async start(
     size: number,
-    { decides = false, keyspace = DEFAULT_KEYSPACE } = {},
+    { balancesLeaders = false, decides = false, keyspace = DEFAULT_KEYSPACE } = {},
   ): Promise<CostScenario> {
     const background = { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 };
-    const options = { keyspaces: [keyspace], storage: {}, ...background };
+    const options = { keyspaces: [keyspace], storage: {}, balancesLeaders, ...background };
     const s = new CostScenario(new RedisCluster(new SimWorld(1), size, options));
     const { cluster, world } = s;
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

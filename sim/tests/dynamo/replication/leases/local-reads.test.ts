@@ -2,10 +2,11 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { LeaseCounters } from '../../../../../src/dynamo/protocol/fast-path-counters.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { LEASE_RELEASE } from '../../../../../src/dynamo/protocol/messages/lease-messages.ts';
-import type { Value } from '../../../../cluster/redis-client.ts';
-import { CostScenario } from '../../../../scenarios/test-cost-scenario.ts';
+import { ReplyError, type Value } from '../../../../cluster/redis-client.ts';
+import { type Cost, CostScenario } from '../../../../scenarios/test-cost-scenario.ts';
 import { LeaseScenario } from '../../../../scenarios/test-lease-scenario.ts';
 
 test('1,000 GETs in a second take at most 100 frames, and an idle cluster sends none', async () => {
@@ -23,6 +24,39 @@ test('1,000 GETs in a second take at most 100 frames, and an idle cluster sends 
   ok(frames <= 100, `${frames} frames`);
   await s.world.runFor(500);
   equal(await countFrames(() => s.world.runFor(3_000)), 0);
+});
+
+test('under an everyday mix through one node, only writes and renewals cost frames', async () => {
+  const s = await CostScenario.start(3, { balancesLeaders: true });
+  const { random } = s.world;
+  const mix = [...Array<string>(8).fill('GET s#'), 'SET s# v', 'INCR n#', 'HSET h# f v'];
+  const clients = Array.from({ length: mix.length }, () => s.cluster.connect('n2'));
+  const sendMix = async ({ rounds, gapMs }: { rounds: number; gapMs: number }) => {
+    for (let round = 0; round < rounds; round++) {
+      for (const [index, command] of random.shuffle(mix).entries()) {
+        const words = command.replace('#', `${random.u32() % 10_000}`).split(' ');
+        clients[index]?.request(words, (reply) => ok(!(reply instanceof ReplyError)));
+        await s.world.runFor(gapMs);
+      }
+    }
+  };
+  // The leadership must follow the clients, or else they pay for forwarding their commands.
+  equal(await s.send('n1', 'INCR', 'n'), 1);
+  await sendMix({ rounds: 120, gapMs: 10 });
+
+  const rounds = 100;
+  const leases = () => s.cluster.node('n2')?.metrics().fastPath.leases as LeaseCounters;
+  const localBefore = leases().localReads;
+  const costs = [...(await s.costsOf(() => sendMix({ rounds, gapMs: 2 }))).values()];
+  const localReads = leases().localReads - localBefore;
+  ok(localReads >= 0.99 * 8 * rounds, `${localReads} local reads`);
+  equal(leases().events.acquired, 1);
+  // A write needs a request and a reply for each peer, and a sync on each node.
+  const perWrite = (kind: keyof Cost) => {
+    return costs.reduce((sum, cost) => sum + cost[kind], 0) / (3 * rounds);
+  };
+  ok(perWrite('frames') <= 4.5, `${perWrite('frames')} frames`);
+  ok(perWrite('syncs') <= 3.1, `${perWrite('syncs')} syncs`);
 });
 
 test('the holder answers reads of strings and collections alone', async () => {
