@@ -103,6 +103,7 @@ export class ByteInput {
   }
 
   #updateChecksum(): void {
+    if (this.#summedTo === this.#at) return;
     this.#checksum.add(this.#bytes.subarray(this.#summedTo, this.#at));
     this.#summedTo = this.#at;
   }

@@ -154,12 +154,7 @@ export function* parseCollectionPayload(
   const end = payload.length;
   const input = new ByteInput();
   const value = new ValueInput(input, { bytesMax, onPart });
-  const reading = (function* (): Reading<DumpFault | Obstacle | undefined> {
-    const other = findOtherType(yield* readHeader(input, version));
-    if (other === undefined || !('type' in other)) return 'content';
-    yield* other.read(value);
-    return input.position < end ? 'content' : value.obstacle;
-  })();
+  const reading = readCollection(value, { end, version });
   for (let at = 0; at < end; at += STEP_BYTES) {
     if (at > 0) yield;
     input.add(payload.subarray(at, at + STEP_BYTES));
@@ -167,6 +162,17 @@ export function* parseCollectionPayload(
     if (step.done) return step.value;
   }
   return 'content';
+}
+
+/** As a closure, this generator would cost V8 a new hidden class for each payload. */
+function* readCollection(
+  value: ValueInput,
+  { end, version }: { readonly end: number; readonly version: number },
+): Reading<DumpFault | Obstacle | undefined> {
+  const other = findOtherType(yield* readHeader(value.bytes, version));
+  if (other === undefined || !('type' in other)) return 'content';
+  yield* other.read(value);
+  return value.bytes.position < end ? 'content' : value.obstacle;
 }
 
 export function parseDumpedLibraries(

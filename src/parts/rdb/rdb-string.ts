@@ -13,6 +13,7 @@ const INTEGER_FORMS = [
   { bytes: 4, mark: 0xc2 },
 ] as const;
 const LZF_MARK = 0xc3;
+const ONE_BYTE_LENGTHS = Array.from({ length: 64 }, (_, length) => Buffer.of(length));
 
 /** The encoding of a string in an RDB file. */
 type StringForm =
@@ -50,7 +51,7 @@ export function* readString(input: ByteInput, bytesMax: number): Reading<Buffer 
 }
 
 /** Most strings are plain, short and have arrived, and then need no further generators. */
-function takeShortString(input: ByteInput, bytesMax: number): Buffer | undefined {
+export function takeShortString(input: ByteInput, bytesMax: number): Buffer | undefined {
   const first = input.byteAt(0);
   if (first === undefined || first >= 128) return undefined;
   const lengthBytes = first < 64 ? 1 : 2;
@@ -89,9 +90,8 @@ function* lengthAfter(input: ByteInput, first: number): Reading<number> {
 /** Encodes a string as Redis does, but without compression, which gains nothing for a transfer. */
 export function encodeString(value: Buffer): Buffer[] {
   const integer = value.length <= 11 ? integer64(value) : undefined;
-  const form = INTEGER_FORMS.find(({ bytes }) => {
-    return integer !== undefined && BigInt.asIntN(8 * bytes, integer) === integer;
-  });
+  if (integer === undefined) return [encodeLength(value.length), value];
+  const form = INTEGER_FORMS.find(({ bytes }) => BigInt.asIntN(8 * bytes, integer) === integer);
   if (form !== undefined) {
     const bytes = Buffer.alloc(1 + form.bytes, form.mark);
     bytes.writeIntLE(Number(integer), 1, form.bytes);
@@ -100,10 +100,11 @@ export function encodeString(value: Buffer): Buffer[] {
   return [encodeLength(value.length), value];
 }
 
+/** The result may be shared, so it must not be changed. */
 export function encodeLength(length: number | bigint): Buffer {
   const short = Number(length);
-  if (short < 64) return Buffer.of(short);
-  if (short < 16_384) return Buffer.of(64 | (short >> 8), short & 0xff);
+  if (short < 64) return ONE_BYTE_LENGTHS[short]!;
+  if (short < 16_384) return Buffer.from([64 | (short >> 8), short & 0xff]);
   const isLong = short >= 2 ** 32;
   const bytes = isLong ? Buffer.alloc(9, 0x81) : Buffer.alloc(5, 0x80);
   if (isLong) bytes.writeBigUInt64BE(BigInt(length), 1);

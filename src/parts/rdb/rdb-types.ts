@@ -85,6 +85,8 @@ function packed(decode: (bytes: Buffer) => Iterable<PackedItem>, layout: Layout)
   };
 }
 
+const readPackedElements = packed(decodeListpack, ELEMENTS);
+
 function stream(generation: StreamGeneration): OtherType {
   return { type: 'stream', read: (input) => readStream(input, generation) };
 }
@@ -107,7 +109,7 @@ const SHARED_TYPES: TypeTable = {
   17: { type: 'zset', read: packed(decodeListpack, MEMBERS) },
   18: { type: 'list', read: counted(readQuicklistNode) },
   19: stream(2),
-  20: { type: 'set', read: packed(decodeListpack, ELEMENTS) },
+  20: { type: 'set', read: readPackedElements },
   21: stream(3),
 };
 
@@ -153,7 +155,7 @@ function* readElement(input: ValueInput): Reading<void> {
 function* readQuicklistNode(input: ValueInput): Reading<void> {
   const container = yield* readLength(input.bytes);
   if (container === NODE.plain) yield* readElement(input);
-  else if (container === NODE.packed) yield* packed(decodeListpack, ELEMENTS)(input);
+  else if (container === NODE.packed) yield* readPackedElements(input);
   else throw badBytes(`a list has a node of the unknown kind ${container}`);
 }
 

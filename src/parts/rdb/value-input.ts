@@ -3,7 +3,7 @@
 
 import type { CollectionPart } from '../datatypes/collection-part.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
-import { readString } from './rdb-string.ts';
+import { readString, takeShortString } from './rdb-string.ts';
 
 /** Why a collection cannot be stored. */
 export type Obstacle = 'long element';
@@ -41,7 +41,8 @@ export class ValueInput {
 
   /** Reads an element. It is empty if it is too long. */
   *string(): Reading<Buffer> {
-    return (yield* this.#read(this.#options.bytesMax)) ?? EMPTY;
+    const { bytesMax } = this.#options;
+    return takeShortString(this.bytes, bytesMax) ?? (yield* this.#read(bytesMax)) ?? EMPTY;
   }
 
   /** Reads a string that holds a packed list. Returns undefined if it is too long. */
