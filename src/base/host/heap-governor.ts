@@ -61,12 +61,9 @@ const MARKING_INTERVAL_MS = 150;
 const MARKING_MS_MAX = 3_000;
 /**
  * Marking runs on other threads, which a busy machine may starve. At this multiple of the allowance
- * the main thread stops to finish it.
+ * the thread stops to finish it.
  */
 const OVERDUE_FACTOR = 2;
-
-/** A job may leave this many times its input as garbage, because it builds copies of the input. */
-const GARBAGE_PER_INPUT = 8;
 
 type Collect = (options?: { readonly type: 'minor' }) => void;
 
@@ -155,14 +152,6 @@ export function governJobHeap(): void {
 }
 
 /**
- * Reports the size of the buffers with which a job has been started. A batch of a load exceeds the
- * allowance by itself, so each job would otherwise force a collection, and lose its optimized code.
- */
-export function noteJobInput(bytes: number): void {
-  governor?.allowGarbage(GARBAGE_PER_INPUT * bytes);
-}
-
-/**
  * Reports bytes that pass through a socket or a file, which is where buffers come from. A timer
  * would not be enough, because one event-loop tick can allocate a hundred megabytes.
  */
@@ -195,8 +184,6 @@ class HeapGovernor {
   #second = { endMs: 0, trafficBytes: 0 };
   #wasHeavy = false;
   #lullEndMs = 0;
-  /** A larger allowance for old garbage, and the time at which it ends. */
-  #extra = { bytes: 0, endMs: 0 };
   #mayYoungGrow = true;
   #totals = getHeapStatistics();
   #spaces = measureSpaces();
@@ -231,22 +218,12 @@ class HeapGovernor {
       return;
     }
     // A heap with many connections or subscriptions takes longer to mark, so it gets more room.
-    const leastBytes = Math.max(
-      heap.oldBytes / 3,
-      nowMs < this.#extra.endMs ? this.#extra.bytes : 0,
-    );
     const fillOf = (allowedBytes: number) => {
-      return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, leastBytes);
+      return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, heap.oldBytes / 3);
     };
     const allowedBytes = nowMs < this.#lullEndMs ? oldBytes : current.oldBytes;
-    if (fillOf(oldBytes) > (servesRequests ? OVERDUE_FACTOR : 1)) this.#collectAll();
-    else if (servesRequests && fillOf(allowedBytes) > this.#markingShare) this.startMarking();
-  }
-
-  allowGarbage(bytes: number): void {
-    const nowMs = performance.now();
-    if (nowMs < this.#extra.endMs && bytes < this.#extra.bytes / 2) return;
-    this.#extra = { bytes, endMs: nowMs + LULL_MS_MAX };
+    if (fillOf(oldBytes) > OVERDUE_FACTOR) this.#collectAll();
+    else if (fillOf(allowedBytes) > this.#markingShare) this.startMarking();
   }
 
   /** Stops waiting for a marking that is out of time or room. Returns whether the wait goes on. */

@@ -1,19 +1,19 @@
 // The thread that runs the background jobs of a node; node-jobs.ts starts it. It opens the data
 // directory a second time, without taking the lock, which the node holds.
 
+import { flushCompileCache } from 'node:module';
 import { getPriority, setPriority } from 'node:os';
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../assert.ts';
 import { KvorumError } from '../errors.ts';
 import { openExistingNodeDisk } from './disk/node-disk.ts';
-import { collectGarbage, governJobHeap, noteJobInput } from './heap-governor.ts';
+import { collectGarbage, governJobHeap } from './heap-governor.ts';
 import { HeapShrinker } from './heap-shrinker.ts';
 import type { Disk, JobBody } from './host.ts';
 import { JobPacer } from './job-pacer.ts';
 import { detectModuleSyntax } from './module-syntax.ts';
 import { nodeClock } from './node-clock.ts';
 import type { ThreadData, ThreadMessage, ThreadOutcome, ThreadResponse } from './node-jobs.ts';
-import { listLargeBuffers } from './order-buffers.ts';
 import type { WorkerData } from './worker-thread.ts';
 
 /**
@@ -43,7 +43,7 @@ if (loadsUserModules) {
   governJobHeap();
 }
 // A failed import ends the thread, as in outcomeOf().
-if (loadsAllModules) for (const url of Object.values(modules)) void import(url);
+if (loadsAllModules) for (const url of Object.values(modules)) void loadModule(url);
 /** Pacers of the running jobs, by name. */
 const pacers = new Map<string, JobPacer>();
 
@@ -67,7 +67,6 @@ function yieldToRequests(): void {
 }
 
 async function run(name: string, request: unknown): Promise<void> {
-  noteJobInput(listLargeBuffers(request).reduce((sum, { byteLength }) => sum + byteLength, 0));
   const pacer = new JobPacer(nodeClock());
   pacers.set(name, pacer);
   const awake = setInterval(() => undefined, AWAKE_MS);
@@ -77,10 +76,17 @@ async function run(name: string, request: unknown): Promise<void> {
   replyPort.postMessage({ name, ...outcome } satisfies ThreadResponse);
 }
 
+async function loadModule(url: string): Promise<unknown> {
+  const module: unknown = await import(url);
+  // The thread is terminated instead of exiting, so it would never save what it has compiled.
+  if (!loadsUserModules) flushCompileCache();
+  return module;
+}
+
 async function outcomeOf(name: string, request: unknown, pacer: JobPacer): Promise<ThreadOutcome> {
   // A thread remembers a failed import, for example for lack of open files. So such a failure ends
   // the thread, and the next job gets a new one.
-  const module: unknown = await import(modules[name] as string);
+  const module = await loadModule(modules[name] as string);
   const { runJob } = module as { readonly runJob: JobBody };
   try {
     const disk = directory === undefined ? NO_DISK : await openExistingNodeDisk(directory);

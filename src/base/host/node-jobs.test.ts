@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { equal, ok, rejects } from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { getPriority, tmpdir } from 'node:os';
@@ -31,15 +31,6 @@ async function withJobs(body: (host: JobsHost) => Promise<void>): Promise<void> 
 }
 
 jobsContract('node jobs', withJobs);
-
-test('a large buffer reaches each job, and stays with the caller', () =>
-  withJobs(async ({ jobs }) => {
-    const order = { kind: 'echo', bytes: Buffer.alloc(1024 * 1024, 'x') };
-    const answers = await Promise.all([1, 2].map(() => jobs.start('test', order).done));
-    const expected = new Uint8Array(1024 * 1024).fill('x'.charCodeAt(0));
-    deepEqual(answers, Array(2).fill({ isBuffer: false, bytes: expected }));
-    ok(order.bytes.equals(expected));
-  }));
 
 test('a thread that dies rejects its job, and the next job gets a new thread', () =>
   withJobs(async ({ jobs }) => {

@@ -8,7 +8,6 @@ import type { Worker } from 'node:worker_threads';
 import { type ErrorCode, KvorumError, messageOf } from '../errors.ts';
 import { collectGarbage } from './heap-governor.ts';
 import type { Job, Jobs } from './host.ts';
-import { listLargeBuffers } from './order-buffers.ts';
 import { startWorkerThread } from './worker-thread.ts';
 
 /**
@@ -228,8 +227,7 @@ class NodeJob implements Job {
 
   begin(thread: Worker): void {
     this.#thread = thread;
-    // The order is a private copy, so its buffers can move.
-    this.#send({ kind: 'run', order: this.#request }, listLargeBuffers(this.#request));
+    this.#send({ kind: 'run', order: this.#request });
     for (const request of this.#bufferedRequests) this.#send(request);
   }
 
@@ -245,10 +243,10 @@ class NodeJob implements Job {
     this.#settle.reject(error);
   }
 
-  #send(request: ThreadRequest, moved: readonly ArrayBuffer[] = []): void {
+  #send(request: ThreadRequest): void {
     if (this.#isFinished) return;
     if (this.#thread === undefined) this.#bufferedRequests.push(request);
-    else this.#thread.postMessage({ name: this.name, ...request } satisfies ThreadMessage, moved);
+    else this.#thread.postMessage({ name: this.name, ...request } satisfies ThreadMessage);
   }
 }
 
