@@ -42,8 +42,9 @@ export class ByteWriter {
   #buffer: Buffer;
   #length = 0;
 
-  constructor(initialCapacity = 256) {
-    this.#buffer = Buffer.allocUnsafe(initialCapacity);
+  /** Takes the initial capacity, or the memory to use until the content outgrows it. */
+  constructor(initial: number | Buffer = 256) {
+    this.#buffer = typeof initial === 'number' ? Buffer.allocUnsafe(initial) : initial;
   }
 
   get length(): number {
@@ -98,6 +99,12 @@ export class ByteWriter {
     this.#ensureCapacity(bytes.length);
     this.#buffer.set(bytes, this.#length);
     this.#length += bytes.length;
+  }
+
+  /** Like raw(). It needs no view, and is faster if either side is shared memory. */
+  span(span: ByteSpan): void {
+    this.#ensureCapacity(span.length);
+    this.#length = span.copyTo(this.#buffer, this.#length);
   }
 
   /** Appends the content of another writer. */

@@ -254,8 +254,8 @@ export type LogFields = Readonly<Record<string, string | number | boolean | unde
 /**
  * Runs long computations on other threads, so that requests do not wait. A job uses only the data
  * directory of the node. Job requests and results are plain data and are copied (structuredClone; a
- * Buffer arrives as a Uint8Array). Only a SharedArrayBuffer is shared, and neither side may change
- * it before the job is done.
+ * Buffer arrives as a Uint8Array). Only a SharedArrayBuffer is shared. Until the job is done, the
+ * caller must not change it, nor read the part to which the job writes.
  */
 export interface Jobs {
   /**

@@ -10,6 +10,7 @@ import {
   decodeObject,
   decodeObjectCopy,
   encodeObject,
+  ObjectTemplate,
   readObject,
   readVersion,
   writeObject,
@@ -70,6 +71,24 @@ const anyObject: fc.Arbitrary<StoredObject> = fc
 test('the example in the file header encodes and decodes as documented', () => {
   assert.equal(encodeObject(oneSibling()).toString('hex'), EXAMPLE);
   assert.deepEqual(decodeObject(Buffer.from(EXAMPLE, 'hex')), oneSibling());
+});
+
+test('a template writes the bytes of the general encoder', () => {
+  const anyKind = fc.record({
+    origin: fc.constantFrom(undefined, { time: 5, node: 300 }),
+    isCollection: fc.constantFrom(undefined, true as const),
+    isExclusive: fc.constantFrom(undefined, true as const),
+  });
+  const property = fc.property(anyKind, anyFacts, (kind, { expiresAt, value }) => {
+    const { context, siblings } = oneSibling({ ...kind, expiresAt: expiresAt && 7 });
+    const span = new ByteSpan();
+    span.pointAt(Buffer.from(value));
+    const w = new ByteWriter(1);
+    new ObjectTemplate(context, siblings[0]!).write(w, span, expiresAt);
+    const expected = oneSibling({ ...kind, expiresAt, value: Buffer.from(value) });
+    assert.deepEqual(w.view(), encodeObject(expected));
+  });
+  fc.assert(property);
 });
 
 test('any object survives an encode/decode round trip', () => {

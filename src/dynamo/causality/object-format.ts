@@ -37,7 +37,14 @@
 // does not cover, or a tombstone with a value.
 
 import { assert } from '../../base/assert.ts';
-import { ByteReader, type ByteSpan, ByteWriter, badBytes } from '../../base/bytes.ts';
+import {
+  ByteReader,
+  ByteSpan,
+  ByteWriter,
+  badBytes,
+  storeVarint,
+  VARINT_BYTES_MAX,
+} from '../../base/bytes.ts';
 import { hasCounter } from './counter.ts';
 import { readCounter, writeCounter } from './counter-format.ts';
 import { compareDots, type Dot } from './dot.ts';
@@ -88,6 +95,42 @@ export function encodeObject(object: StoredObject): Buffer {
 }
 
 /**
+ * Encodes objects with one value that differ only in that value and in its expiry time. Either all
+ * of them expire, or none does.
+ */
+export class ObjectTemplate {
+  readonly #expires: boolean;
+  /** The encoded version before and after the expiry time. */
+  readonly #front = new ByteSpan();
+  readonly #origins = new ByteSpan();
+
+  constructor(context: VersionVector, sibling: SiblingFacts) {
+    const version = { context, siblings: [sibling] };
+    assert(!sibling.isTombstone && !hasCounter(version), 'a template is for plain values');
+    this.#expires = sibling.expiresAt !== 0;
+    const w = new ByteWriter();
+    writeVersionStart(w, version);
+    writeIdentity(w, context, sibling);
+    const frontLength = w.length;
+    writeOrigins(w, sibling);
+    const bytes = w.view();
+    this.#front.pointAt(bytes, 0, frontLength);
+    this.#origins.pointAt(bytes, frontLength, bytes.length - frontLength);
+  }
+
+  /** Appends the bytes that writeObject() would write. */
+  write(w: ByteWriter, value: ByteSpan, expiresAt: number): void {
+    assert(this.#expires === (expiresAt !== 0), 'an object expires if its template does');
+    const fixedBytes = this.#front.length + this.#origins.length + 2 * VARINT_BYTES_MAX;
+    const bytes = w.reserve(fixedBytes + value.length);
+    let at = this.#front.copyTo(bytes, w.length);
+    if (this.#expires) at = storeVarint(bytes, at, expiresAt);
+    at = storeVarint(bytes, this.#origins.copyTo(bytes, at), value.length);
+    w.advanceTo(value.copyTo(bytes, at));
+  }
+}
+
+/**
  * Decodes an object whose values are views of `bytes`. Throws BAD_BYTES unless `bytes` is exactly
  * one object.
  */
@@ -134,10 +177,18 @@ export function readObject(r: ByteReader, values: 'views' | 'copies' = 'views'):
 }
 
 export function writeVersion(w: ByteWriter, version: ObjectVersion): void {
+  writeVersionStart(w, version);
+  for (const sibling of version.siblings) {
+    writeIdentity(w, version.context, sibling);
+    if (sibling.expiresAt !== 0) w.varint(sibling.expiresAt);
+    writeOrigins(w, sibling);
+  }
+}
+
+function writeVersionStart(w: ByteWriter, version: ObjectVersion): void {
   w.u8(formatOf(version));
   writeVector(w, version.context);
   w.varint(version.siblings.length);
-  for (const sibling of version.siblings) writeFacts(w, version.context, sibling);
 }
 
 /**
@@ -224,7 +275,8 @@ function writeMetadata(w: ByteWriter, object: StoredObject): void {
   }
 }
 
-function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts): void {
+/** Writes the flags, the dot and the time of a sibling. */
+function writeIdentity(w: ByteWriter, context: VersionVector, sibling: SiblingFacts): void {
   const { dot, time, origin, deleted, expiresAt, isTombstone } = sibling;
   const index = indexOf(context, dot);
   const originFlags = (origin ? DERIVED : 0) | (deleted ? BLIND_DELETE : 0);
@@ -234,7 +286,9 @@ function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts
   w.varint(index);
   w.varint(context[index]!.counter - dot.counter);
   writeTime(w, time);
-  if (expiresAt !== 0) w.varint(expiresAt);
+}
+
+function writeOrigins(w: ByteWriter, { deleted, origin, time }: SiblingFacts): void {
   if (origin) writeOrigin(w, origin, time);
   if (deleted) writeOrigin(w, deleted, time);
 }

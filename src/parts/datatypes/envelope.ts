@@ -13,6 +13,7 @@ import {
   expiriesOfHead,
   type FieldExpiries,
   type Head,
+  hasExpiries,
   isStringHead,
   pageBytesOfHead,
   typeOfHead,
@@ -58,8 +59,8 @@ export function idOfValue(value: Buffer): CollectionId {
   return loadVarint(value, 1);
 }
 
-function headOffsetOf(value: Buffer): number {
-  let idEnd = 1;
+function headOffsetOf(value: Buffer, from = 0): number {
+  let idEnd = from + 1;
   while (idEnd < value.length && value[idEnd]! >= 0x80) idEnd += 1;
   return idEnd + 1;
 }
@@ -102,6 +103,11 @@ export function typeOfValue(live: Value): ValueType {
 /** Returns the expiries of a hash that has expiring fields. This decodes nothing else. */
 export function fieldExpiriesOf({ value, isCollection }: Value): FieldExpiries | undefined {
   return isCollection ? expiriesOfHead(value, headOffsetOf(value)) : undefined;
+}
+
+/** Whether the value in `bytes` from `from` on has expiring fields. This allocates nothing. */
+export function hasExpiriesAt(bytes: Buffer, from: number): boolean {
+  return hasExpiries(bytes, headOffsetOf(bytes, from));
 }
 
 /**

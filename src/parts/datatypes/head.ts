@@ -154,7 +154,7 @@ function bytesOfRoot({ node, count, bytes }: Root): number {
 
 /** Reads only the expiries of the head that begins at the offset `from`. */
 export function expiriesOfHead(bytes: Buffer, from = 0): FieldExpiries | undefined {
-  if (bytes[from] !== 3 && bytes[from] !== 4) return undefined;
+  if (!hasExpiries(bytes, from)) return undefined;
   const at = from + FIXED_BYTES;
   if (at + EXPIRIES_BYTES > bytes.length) throw badBytes('a head ends within its expiries');
   return {
@@ -162,6 +162,10 @@ export function expiriesOfHead(bytes: Buffer, from = 0): FieldExpiries | undefin
     lastMs: bytes.readUIntBE(at + TIME_BYTES, TIME_BYTES),
     expiredCount: bytes.readUIntBE(at + 2 * TIME_BYTES, TIME_BYTES),
   };
+}
+
+export function hasExpiries(bytes: Buffer, from: number): boolean {
+  return bytes[from] === 3 || bytes[from] === 4;
 }
 
 /** Returns the number of elements. They are in the first tree, except for expiring fields. */

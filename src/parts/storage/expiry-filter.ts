@@ -74,7 +74,8 @@ export class ExpiryStripper {
 
   /** Returns `entry` itself if it is a removal or a pointer, or if nothing in it has expired. */
   strip(entry: TableEntry): TableEntry {
-    if (entry.kind !== VALUE || this.expiryOf(entry) > this.horizonMs) return entry;
+    if (entry.kind !== VALUE || this.horizonMs === 0) return entry;
+    if (this.expiryOf(entry) > this.horizonMs) return entry;
     const { key, sequence } = entry;
     const value = this.filter.strip(key[0] as KeyspaceNumber, entry.value, this.horizonMs);
     this.bytesStripped += entry.value.length - value.length;

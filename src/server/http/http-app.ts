@@ -202,8 +202,9 @@ function acceptAnyBody(app: FastifyInstance, memory: RequestMemory): void {
     if (!READ_METHODS.includes(request.method)) replies.set(request, reply);
   });
   app.removeAllContentTypeParsers();
-  app.addContentTypeParser('*', (request: FastifyRequest) => {
-    return memory.readBody(request, replies.get(request) as FastifyReply);
+  app.addContentTypeParser('*', async (request: FastifyRequest) => {
+    if (request.routeOptions.config.readsBody) return undefined;
+    return await memory.readBody(request, replies.get(request) as FastifyReply);
   });
 }
 

@@ -35,6 +35,9 @@ export interface RunningNode extends ObservedNode {
   readonly keyspaceChanges: KeyspaceChanges;
   readonly snapshots: Snapshots;
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'previewRestore' | 'restore'>;
-  readonly loads: Pick<Loads, 'begin' | 'renew' | 'restores' | 'end' | 'load' | 'checkRoom'>;
+  readonly loads: Pick<
+    Loads,
+    'begin' | 'renew' | 'restores' | 'end' | 'load' | 'memory' | 'checkRoom'
+  >;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

@@ -46,15 +46,16 @@ export class RequestMemory {
   /**
    * Reads the body of a request. Rejects with OVERLOADED immediately, but with BODY_TOO_LARGE only
    * at the end of the body, so that a client that asked to close the connection still sees the
-   * error. The rest of a rejected body is read and discarded.
+   * error. The rest of a rejected body is read and discarded. The body is read into `memory` if
+   * it fits, which the caller must then have reserved.
    */
-  async readBody(request: FastifyRequest, reply: FastifyReply): Promise<Buffer> {
+  async readBody(request: FastifyRequest, reply: FastifyReply, memory = EMPTY): Promise<Buffer> {
     const { bodyLimit } = request.routeOptions;
     const declared = Number(request.headers['content-length'] ?? 0);
     let refusal = declared > bodyLimit ? bodyTooLarge(bodyLimit) : undefined;
     // The body is collected in one growing buffer, because a list of tiny chunks would take many
     // times their size.
-    let body = EMPTY;
+    let body = memory;
     let length = 0;
     let chunks = 0;
     let received = 0;

@@ -31,6 +31,8 @@ declare module 'fastify' {
     readonly right?: string;
     /** Whether a request for `load` or @admin is logged; by default all but a GET. */
     readonly isLogged?: boolean;
+    /** Whether the handler reads the body itself. */
+    readonly readsBody?: boolean;
   }
 }
 

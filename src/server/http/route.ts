@@ -101,6 +101,8 @@ interface RouteSpec<Params, Query, Body, Response>
   readonly query?: Query;
   readonly headers?: Type.TObject;
   readonly body?: Body;
+  /** Whether the handler calls RequestMemory.readBody() itself, to choose the memory. */
+  readonly readsBody?: boolean;
   /** The status of a successful response; 200 by default. */
   readonly status?: number;
   readonly returns: readonly [description: string, body: Response, headers?: object];
@@ -167,7 +169,7 @@ export function route<Params, Query, Body, Response extends BodySchema>(
       url,
       bodyLimit,
       errorHandler,
-      config: { right, isLogged },
+      config: { right, isLogged, readsBody: spec.readsBody },
       schema: { ...withoutUndefined(described), tags: [tag], response },
       ...(spec.isVerbatim && { serializerCompiler: () => JSON.stringify }),
       async handler({ params }, reply) {

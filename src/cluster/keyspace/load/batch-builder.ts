@@ -62,13 +62,18 @@ const CLIENT_KEY_BYTES_MAX = 16 * 1024;
 const VERSION_BYTES = 32;
 /** A batch may grow to this size when its payloads are decompressed and become trees. */
 const BUILT_BYTES_MAX = 160 * 1024 * 1024;
-/** The records of small keys are a little larger than their entries. */
-const RECORDS_GROWTH = 1.25;
+/**
+ * The size of the output, as a multiple of the batch. Keys and pages get half of it each, and
+ * records that outgrow their half move to memory of their own.
+ */
+export const OUTPUT_FACTOR = 3;
 const BYTES_PER_PACE_CHECK = 64 * 1024;
 const NO_OBJECT = { siblings: 0, bytes: 0 };
 
 export interface BuildOrder {
   readonly batch: Uint8Array;
+  /** The shared memory to which the job writes the records. */
+  readonly output: Uint8Array;
   readonly keyspace: Keyspace;
   /** The time at which the load began. */
   readonly time: HybridTime;
@@ -124,7 +129,7 @@ class BatchBuilder {
   readonly #order: BuildOrder;
   readonly #ids: CollectionIds;
   readonly #keyWriter: RecordsWriter;
-  readonly #pageWriter = new RecordsWriter();
+  readonly #pageWriter: RecordsWriter;
   readonly #exceptions: [number, LoadException][] = [];
   readonly #partialCollections: PartialCollection[] = [];
   /** The index of the current key. */
@@ -138,7 +143,10 @@ class BatchBuilder {
 
   constructor(order: BuildOrder) {
     this.#order = order;
-    this.#keyWriter = new RecordsWriter(Math.ceil(RECORDS_GROWTH * order.batch.length));
+    const output = asBuffer(order.output);
+    const half = Math.floor(output.length / 2);
+    this.#keyWriter = new RecordsWriter(output.subarray(0, half));
+    this.#pageWriter = new RecordsWriter(output.subarray(half));
     this.#ids = new CollectionIds(order.idSeed);
   }
 

@@ -32,13 +32,14 @@ import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { idOfLoadedChunk } from '../../../log/leader/maintenance/chunks.ts';
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import type { EncodingLimits } from '../../../parts/datatypes/encoding-limits.ts';
-import { type BuildOrder, type BuiltBatch, copyChunk } from './batch-builder.ts';
+import { type BuildOrder, type BuiltBatch, copyChunk, OUTPUT_FACTOR } from './batch-builder.ts';
 import type { BatchResult, LoadException } from './load-batch.ts';
 import { BATCH_MS_MAX, type LoadLink } from './load-link.ts';
 import { findMissingCopies, listHolders } from './load-quorum.ts';
 import type { Records } from './load-records.ts';
 import type { LoadReplica, ParcelOfRecords, StoreRequest } from './load-replica.ts';
 import { combineFoundKeys, NO_PRESENT_KEYS, type Stamp } from './load-stamp.ts';
+import type { ParcelMemory } from './parcel-memory.ts';
 
 /** The sweeper keeps the pages of a batch for this long, because their heads may still follow. */
 export const PAGES_KEPT_MS = BATCH_MS_MAX + 60_000;
@@ -47,6 +48,7 @@ export interface CoordinatorDependencies {
   readonly context: ReplicationContext;
   readonly jobs: Jobs;
   readonly link: LoadLink;
+  readonly memory: ParcelMemory;
   readonly replicas: LoadReplica;
   readonly runOnPages: RunOnPages;
   readonly timeLeadMs: () => number;
@@ -85,8 +87,19 @@ export class BatchCoordinator {
    * was needed, or with that of a leader.
    */
   async run(): Promise<BatchResult> {
+    const { link, memory } = this.#dependencies;
     this.#requireQuorum(undefined);
-    const built = await this.#build();
+    return await link.readParcel(this.#batch.parcel, async (batch) => {
+      const output = memory.take(OUTPUT_FACTOR * batch.length);
+      try {
+        return await this.#store(await this.#build(batch, output));
+      } finally {
+        memory.release(output);
+      }
+    });
+  }
+
+  async #store(built: BuiltBatch): Promise<BatchResult> {
     const partials = built.partialCollections.map((each) => {
       return { ...each, chunk: copyChunk(each.chunk) };
     });
@@ -102,12 +115,13 @@ export class BatchCoordinator {
     return { keys: built.keys, exceptions: [...exceptions].sort(([a], [b]) => a - b) };
   }
 
-  async #build(): Promise<BuiltBatch> {
+  async #build(batch: Buffer, output: Buffer): Promise<BuiltBatch> {
     const { jobs, link, timeLeadMs } = this.#dependencies;
     const { budget, view } = this.#context;
-    const { encodingLimits, keyspace, parcel, time } = this.#batch;
+    const { encodingLimits, keyspace, time } = this.#batch;
     const order: BuildOrder = {
-      batch: link.openParcel(parcel),
+      batch,
+      output,
       keyspace: view.keyspace(keyspace),
       time,
       nowMs: this.#beganMs,
@@ -118,7 +132,10 @@ export class BatchCoordinator {
     };
     const job = jobs.start('load', order);
     budget.pace('backup', job);
-    return (await job.done) as BuiltBatch;
+    const built = (await job.done) as BuiltBatch;
+    const keyRecords = built.keyRecords && locateRecords(built.keyRecords, output);
+    const pageRecords = built.pageRecords && locateRecords(built.pageRecords, output);
+    return { ...built, keyRecords, pageRecords };
   }
 
   /** Resolves with the indexes of the keys that keep what they have. */
@@ -242,4 +259,11 @@ export class BatchCoordinator {
     const { siblings } = replica.objectOf(at, (await engine.get(at))?.value);
     return siblings.map(idOf).includes(idOfLoadedChunk(chunk, this.#batch.time));
   }
+}
+
+/** Shared memory returns from a job as another object, which ParcelMemory would not recognize. */
+function locateRecords(records: Records, output: Buffer): Records {
+  const { buffer, byteOffset, length } = records.bytes;
+  if (!(buffer instanceof SharedArrayBuffer)) return records;
+  return { ...records, bytes: Buffer.from(output.buffer, byteOffset, length) };
 }

@@ -85,9 +85,14 @@ export interface BatchResult {
 
 /** Writes a batch. The slots must not descend, and each key may be added once. */
 export class BatchWriter {
-  readonly #writer = new ByteWriter();
+  #writer: ByteWriter;
   /** The last section, while it takes further entries. */
   #open: { readonly slot: Slot; readonly bodyAt: number } | undefined;
+
+  /** The batch is written to `memory`, as long as it fits. */
+  constructor(memory?: Buffer) {
+    this.#writer = new ByteWriter(memory);
+  }
 
   get length(): number {
     return this.#writer.length;
@@ -121,11 +126,11 @@ export class BatchWriter {
     this.#endSection(bodyAt);
   }
 
-  /** Returns a copy of the batch, and begins the next batch. */
-  take(): Buffer {
+  /** Returns the batch, and begins the next batch in `memory`. */
+  take(memory?: Buffer): Buffer {
     this.#endEntries();
-    const batch = this.#writer.copy();
-    this.#writer.clear();
+    const batch = this.#writer.view();
+    this.#writer = new ByteWriter(memory);
     return batch;
   }
 

@@ -1,6 +1,6 @@
 // Carries the steps of a load between nodes. The bytes for a step travel ahead of it as a parcel,
 // in pieces that are small enough not to delay the requests of clients. A node calls itself
-// directly. Parcels are in memory only, and their total size is limited.
+// directly. Parcels are in memory only (parcel-memory.ts), and their total size is limited.
 //
 // A step takes as long as the budget of a busy node makes it take. So its node responds that it is
 // pending, and the caller asks again.
@@ -16,10 +16,12 @@ import { PeerCall, type PeerRequest } from '../../../dynamo/protocol/calls/peer-
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import { record, U32, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import type { ParcelMemory } from './parcel-memory.ts';
 
 /** A batch is given up after this time, which even a starved node does not need. */
 export const BATCH_MS_MAX = 240_000;
-const PIECE_BYTES = 512 * 1024;
+/** The allocator reuses buffers of this size, but maps fresh pages for those above 256 KiB. */
+const PIECE_BYTES = 224 * 1024;
 const PIECES_IN_FLIGHT = 4;
 /** A node takes no further parcel while it has this much. That is enough for several loads. */
 const PARCEL_BYTES_MAX = 96 * 1024 * 1024;
@@ -89,15 +91,17 @@ interface Parcel {
 export class LoadLink {
   readonly #context: ReplicationContext;
   readonly #calls: PeerCalls;
+  readonly #memory: ParcelMemory;
   readonly #steps = new Map<string, (argument: never) => unknown>();
   readonly #parcels = new Map<number, Parcel>();
   /** The steps that other nodes have started here, by their ids. */
   readonly #running = new Map<number, Promise<StepResponse>>();
   readonly #dropParcel: RemoteStep<number, void>;
 
-  constructor(context: ReplicationContext, calls: PeerCalls) {
+  constructor(context: ReplicationContext, calls: PeerCalls, memory: ParcelMemory) {
     this.#context = context;
     this.#calls = calls;
+    this.#memory = memory;
     calls.handle(LOAD_PIECE, (piece) => this.#receive(piece));
     calls.handle(LOAD_STEP, (request) => this.#respond(request));
     this.#dropParcel = this.defineStep('drop', (parcel: number) => this.#drop(parcel));
@@ -156,7 +160,7 @@ export class LoadLink {
   async sendParcel(member: MemberIndex, parcel: number, bytes: Buffer): Promise<void> {
     const { budget, view } = this.#context;
     if (member === view.self) {
-      this.#parcels.set(parcel, { bytes, missing: new Set() });
+      this.#parcels.set(parcel, { bytes: this.#memory.share(bytes), missing: new Set() });
       return;
     }
     const totalBytes = bytes.length;
@@ -173,15 +177,23 @@ export class LoadLink {
     if (this.#context.view.isAlive(member)) this.#dropParcel(member, parcel).catch(() => undefined);
   }
 
-  /** Returns the bytes of a parcel that has arrived. Throws NO_ANSWER. */
-  openParcel(id: number): Buffer {
+  /**
+   * Lends the bytes of a parcel that has arrived. They stay valid until `read` has settled, even if
+   * the parcel is dropped meanwhile. Rejects with NO_ANSWER.
+   */
+  async readParcel<Result>(id: number, read: (bytes: Buffer) => Promise<Result>): Promise<Result> {
     const parcel = this.#parcels.get(id);
     if (parcel?.missing.size !== 0) {
       const why = 'a batch was lost on its way, or its receiver has restarted';
       throw new KvorumError('NO_ANSWER', why, 'Send the batch again.');
     }
     this.#renew(id, parcel);
-    return parcel.bytes;
+    const bytes = this.#memory.share(parcel.bytes);
+    try {
+      return await read(bytes);
+    } finally {
+      this.#memory.release(bytes);
+    }
   }
 
   /** Repeats a request that is lost, as long as the member is alive. */
@@ -229,14 +241,14 @@ export class LoadLink {
     if (parcel === undefined) {
       if (!this.#makeRoom()) return false;
       const missing = new Set(listOffsets(totalBytes));
-      parcel = { bytes: Buffer.allocUnsafeSlow(totalBytes), missing };
+      parcel = { bytes: this.#memory.take(totalBytes), missing };
       this.#parcels.set(id, parcel);
     }
     this.#renew(id, parcel);
     if (bytes.length !== Math.min(PIECE_BYTES, parcel.bytes.length - offset)) {
       throw badBytes('a piece does not fit into its parcel');
     }
-    if (parcel.missing.delete(offset)) parcel.bytes.set(bytes, offset);
+    if (parcel.missing.delete(offset)) bytes.copy(parcel.bytes, offset);
     return true;
   }
 
@@ -260,8 +272,11 @@ export class LoadLink {
   }
 
   #drop(id: number): void {
-    this.#parcels.get(id)?.lease?.cancel();
+    const parcel = this.#parcels.get(id);
+    if (parcel === undefined) return;
     this.#parcels.delete(id);
+    parcel.lease?.cancel();
+    this.#memory.release(parcel.bytes);
   }
 }
 

@@ -4,7 +4,7 @@
 //   record   u16 slot │ bytes key │ varint index in the batch │ u32 length │ value*, newest first
 //   value    u8 1 for a collection, else 0 │ varint expiry │ bytes value
 
-import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, ByteSpan, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import type { TransferRange } from '../../../parts/storage/table-transfer.ts';
@@ -13,6 +13,13 @@ export interface LoadRecord {
   readonly key: Buffer;
   readonly index: number;
   readonly values: readonly ChunkValue[];
+}
+
+/** The value of a record that has no other. */
+export interface OnlyValue {
+  readonly value: ByteSpan;
+  expiresAt: number;
+  isCollection: boolean;
 }
 
 /** A key as plain data. It has one character for each byte. */
@@ -30,14 +37,16 @@ export interface Records {
   readonly bytes: Uint8Array;
 }
 
+const span = new ByteSpan();
+
 export class RecordsWriter {
   readonly #writer: ByteWriter;
   #count = 0;
   #first: KeyPosition | undefined;
   #last: KeyPosition | undefined;
 
-  constructor(expectedBytes?: number) {
-    this.#writer = new ByteWriter(expectedBytes);
+  constructor(memory: Buffer) {
+    this.#writer = new ByteWriter(memory);
   }
 
   /** Sorts and adds all records of a slot. Throws BAD_BYTES if a key is repeated. */
@@ -49,14 +58,14 @@ export class RecordsWriter {
       before = key;
       this.#first ??= [slot, key.toString('latin1')];
       w.u16(slot);
-      w.bytes(key);
+      writeBytes(w, key);
       w.varint(index);
       w.u32(0);
       const valuesAt = w.length;
       for (const { expiresAt, isCollection, value } of values) {
         w.u8(isCollection ? 1 : 0);
         w.varint(expiresAt);
-        w.bytes(value);
+        writeBytes(w, value);
       }
       w.patchU32(valuesAt - 4, w.length - valuesAt);
     }
@@ -68,18 +77,25 @@ export class RecordsWriter {
   finish(): Records | undefined {
     if (this.#first === undefined || this.#last === undefined) return undefined;
     const outline = { count: this.#count, first: this.#first, last: this.#last };
-    return { outline, bytes: this.#writer.copy() };
+    return { outline, bytes: this.#writer.view() };
   }
+}
+
+/** Like ByteWriter.bytes(), which takes several times as long in shared memory. */
+function writeBytes(w: ByteWriter, bytes: Buffer): void {
+  w.varint(bytes.length);
+  span.pointAt(bytes);
+  w.span(span);
 }
 
 /** Reads one record after the other. Its methods throw BAD_BYTES. */
 export class RecordsReader {
   slot = -1 as Slot;
   index = 0;
+  readonly key = new ByteSpan();
   readonly #bytes: Buffer;
   readonly #reader: ByteReader;
-  #keyAt = 0;
-  #keyEnd = 0;
+  readonly #only: OnlyValue = { value: new ByteSpan(), expiresAt: 0, isCollection: false };
   #valuesAt = 0;
 
   constructor(bytes: Buffer) {
@@ -87,17 +103,13 @@ export class RecordsReader {
     this.#reader = new ByteReader(bytes);
   }
 
-  get key(): Buffer {
-    return this.#bytes.subarray(this.#keyAt, this.#keyEnd);
-  }
-
   /** Advances to the next record. Returns false after the last record. */
   next(): boolean {
     const r = this.#reader;
     if (r.left === 0) return false;
     this.slot = r.u16() as Slot;
-    this.#keyAt = r.skip(r.varint());
-    this.#keyEnd = r.at;
+    const keyLength = r.varint();
+    this.key.pointAt(this.#bytes, r.skip(keyLength), keyLength);
     this.index = r.varint();
     this.#valuesAt = r.skip(r.u32());
     return true;
@@ -106,10 +118,22 @@ export class RecordsReader {
   /** Advances to the key, and returns whether it has a record. The keys must ascend. */
   seek({ key, slot }: { readonly slot: Slot; readonly key: Buffer }): boolean {
     for (;;) {
-      const order = this.slot - slot || -key.compare(this.#bytes, this.#keyAt, this.#keyEnd);
+      const { from, length } = this.key;
+      const order = this.slot - slot || -key.compare(this.#bytes, from, from + length);
       if (order >= 0) return order === 0;
       if (!this.next()) return false;
     }
+  }
+
+  /** Returns undefined if the record has several values. The next call overwrites the result. */
+  readOnlyValue(): OnlyValue | undefined {
+    const only = this.#only;
+    const r = new ByteReader(this.#bytes, this.#valuesAt);
+    only.isCollection = r.u8() === 1;
+    only.expiresAt = r.varint();
+    const length = r.varint();
+    only.value.pointAt(this.#bytes, r.skip(length), length);
+    return r.at === this.#reader.at ? only : undefined;
   }
 
   readValues(): ChunkValue[] {

@@ -62,23 +62,25 @@ export class LoadReplica {
   /** Resolves with the indexes of the keys that clients have written since find(). */
   readonly store: RemoteStep<StoreRequest, readonly number[]>;
   readonly #context: ReplicationContext;
-  readonly #link: LoadLink;
   #isClosed = false;
 
   constructor(context: ReplicationContext, link: LoadLink) {
     this.#context = context;
-    this.#link = link;
-    this.find = link.defineStep('find', (request: FindRequest) => this.#find(request));
-    this.store = link.defineStep('store', (request: StoreRequest) => this.#store(request));
+    this.find = link.defineStep('find', (request: FindRequest) => {
+      return link.readParcel(request.parcel, (records) => this.#find(request, records));
+    });
+    this.store = link.defineStep('store', (request: StoreRequest) => {
+      return link.readParcel(request.parcel, (records) => this.#store(request, records));
+    });
   }
 
   close(): void {
     this.#isClosed = true;
   }
 
-  async #find({ keyspace, outline, parcel, time }: FindRequest): Promise<FoundKeys> {
+  async #find({ keyspace, outline, time }: FindRequest, bytes: Buffer): Promise<FoundKeys> {
     const { budget, engine, view, watermarks } = this.#context;
-    const records = new RecordsReader(this.#link.openParcel(parcel));
+    const records = new RecordsReader(bytes);
     const present = new PresentKeysCollector(view.keyspace(keyspace), {
       time,
       nowMs: view.wallMs(),
@@ -94,9 +96,8 @@ export class LoadReplica {
     return present.keys;
   }
 
-  async #store(request: StoreRequest): Promise<number[]> {
+  async #store(request: StoreRequest, records: Buffer): Promise<number[]> {
     const { clock, engine, transferRoom, view } = this.#context;
-    const records = this.#link.openParcel(request.parcel);
     const range = rangeOfRecords(request.keyspace, request.outline);
     if (!transferRoom.claim({ keyspace: range.keyspace, slot: range.fromSlot }, records.length)) {
       const why = `${view.nameOf(view.self)} needs its remaining disk space for clients`;

@@ -11,10 +11,11 @@
 // - In a linearizable keyspace, times do not tell when a key was deleted. A load therefore begins
 //   there only if all deleted keys are purged, and takes every later entry for that of a client.
 
+import { ByteWriter } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { Dot } from '../../../dynamo/causality/dot.ts';
 import { fromMillis, type HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
-import { encodeObject } from '../../../dynamo/causality/object-format.ts';
+import { ObjectTemplate, writeObject } from '../../../dynamo/causality/object-format.ts';
 import {
   laterOrigin,
   NO_NODE,
@@ -24,7 +25,7 @@ import {
   RACE_WINDOW_MS,
 } from '../../../dynamo/causality/origin.ts';
 import { hasLiveSibling, type ObjectVersion } from '../../../dynamo/causality/siblings.ts';
-import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
+import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import {
   covers,
   descends,
@@ -34,13 +35,15 @@ import {
   withDot,
 } from '../../../dynamo/causality/version-vector.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { TABLE_KEY_PREFIX_BYTES } from '../../../parts/storage/engine.ts';
-import { RecordsReader } from './load-records.ts';
+import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import { type OnlyValue, RecordsReader } from './load-records.ts';
 
 /** The times of a load are the second half of a millisecond, which other writes rarely reach. */
 const TIME_SPAN = fromMillis(1) / 2;
 /** A derived write has an origin within the race window, and the rest allows for clocks. */
 const ORIGIN_AGE = fromMillis(2 * RACE_WINDOW_MS);
+/** A longer key or object gets a new view, whose cost does not matter beside its bytes. */
+const REUSED_VIEW_BYTES_MAX = 2048;
 
 /** What a loaded value must follow. */
 interface Predecessor {
@@ -138,28 +141,83 @@ export function combineFoundKeys(reports: readonly FoundKeys[]): PresentKeys {
   return { kept: [...kept], superseded: groupPredecessors(predecessors) };
 }
 
-/** Yields the table key and the encoded object of each record that is not left out. */
-export function* stampRecords(
-  records: Buffer,
-  { arePages, keyspace, stamp }: StampedRecords,
-): Generator<readonly [tableKey: Buffer, object: Buffer], void> {
-  const { dot, present, watermarks } = stamp;
-  const kept = new Set(present.kept);
-  const predecessors = mergePredecessors([present]);
-  const firstTime = firstTimeOf(keyspace, stamp.time);
-  const hasOrigins = !arePages && !keyspace.isLinearizable && keyspace.conflictRule !== 'merge';
-  const origin = { time: Math.max(0, stamp.time - ORIGIN_AGE), node: NO_NODE };
-  const mayBeExclusive = !arePages && keyspace.conflictRule === 'siblings';
-  let context = withDot(EMPTY_VECTOR, dot);
-  let nextWatermark = 0;
-  for (const reader = new RecordsReader(records); reader.next(); ) {
-    const { index, slot } = reader;
-    for (; (watermarks[nextWatermark]?.[0] ?? slot + 1) <= slot; nextWatermark++) {
-      context = withDot(watermarks[nextWatermark]![1], dot);
+/** Turns the records that are not left out into the keys and objects of a table. */
+export class RecordStamper {
+  readonly #rules: StampedRecords;
+  readonly #reader: RecordsReader;
+  readonly #kept: ReadonlySet<number>;
+  readonly #predecessors: ReadonlyMap<number, Predecessor>;
+  readonly #key = new EntryWriter();
+  readonly #object = new EntryWriter();
+  #context: VersionVector;
+  #nextWatermark = 0;
+  /** For the current context, by whether the value expires and whether it is a collection. */
+  #templates: ObjectTemplate[] = [];
+
+  constructor(records: Buffer, rules: StampedRecords) {
+    const { dot, present } = rules.stamp;
+    const kept = new Set(present.kept);
+    this.#rules = rules;
+    this.#reader = new RecordsReader(records);
+    this.#kept = kept;
+    this.#predecessors = mergePredecessors([present]);
+    this.#context = withDot(EMPTY_VECTOR, dot);
+  }
+
+  /** The current table key. It is valid until the next call of next(), as is the object. */
+  get key(): Buffer {
+    return this.#key.content;
+  }
+
+  get object(): Buffer {
+    return this.#object.content;
+  }
+
+  /** Advances to the next record. Returns false after the last record. */
+  next(): boolean {
+    const reader = this.#reader;
+    do {
+      if (!reader.next()) return false;
+    } while (this.#kept.has(reader.index));
+    this.#enterSlot(reader.slot);
+    const key = this.#key.begin();
+    key.u8(this.#rules.keyspace.number);
+    key.u16(reader.slot);
+    key.span(reader.key);
+    const before = this.#predecessors.get(reader.index);
+    const only = before === undefined ? reader.readOnlyValue() : undefined;
+    const object = this.#object.begin();
+    if (only === undefined) writeObject(object, this.#createObject(reader.readValues(), before));
+    else this.#findTemplate(only).write(object, only.value, only.expiresAt);
+    return true;
+  }
+
+  #enterSlot(slot: Slot): void {
+    const { dot, watermarks } = this.#rules.stamp;
+    for (; this.#nextWatermark < watermarks.length; this.#nextWatermark++) {
+      const [fromSlot, watermark] = watermarks[this.#nextWatermark]!;
+      if (fromSlot > slot) return;
+      this.#context = withDot(watermark, dot);
+      this.#templates = [];
     }
-    if (kept.has(index)) continue;
-    const before = predecessors.get(index);
-    const values = reader.readValues();
+  }
+
+  #findTemplate({ expiresAt, isCollection }: OnlyValue): ObjectTemplate {
+    const kind = (expiresAt === 0 ? 0 : 1) + (isCollection ? 2 : 0);
+    if (this.#templates[kind] === undefined) {
+      const { context, siblings } = this.#createObject(this.#reader.readValues(), undefined);
+      this.#templates[kind] = new ObjectTemplate(context, siblings[0]!);
+    }
+    return this.#templates[kind];
+  }
+
+  #createObject(values: readonly ChunkValue[], before: Predecessor | undefined): StoredObject {
+    const { arePages, keyspace, stamp } = this.#rules;
+    const { dot } = stamp;
+    const firstTime = firstTimeOf(keyspace, stamp.time);
+    const hasOrigins = !arePages && !keyspace.isLinearizable && keyspace.conflictRule !== 'merge';
+    const origin = { time: Math.max(0, stamp.time - ORIGIN_AGE), node: NO_NODE };
+    const mayBeExclusive = !arePages && keyspace.conflictRule === 'siblings';
     const lastTime = Math.max(firstTime, (before?.time ?? 0) + 1) + values.length - 1;
     const siblings = values.map(({ expiresAt, isCollection, value }, age): Sibling => {
       return {
@@ -173,11 +231,34 @@ export function* stampRecords(
         value,
       };
     });
-    const object = encodeObject({
-      context: before === undefined ? context : mergeVectors(context, before.context),
+    return {
+      context: before === undefined ? this.#context : mergeVectors(this.#context, before.context),
       siblings: siblings.reverse(),
-    });
-    yield [createTableKey(keyspace, slot, reader.key), object];
+    };
+  }
+}
+
+/** Writes one key or object after the other into the same memory, and reuses its views too. */
+class EntryWriter {
+  readonly #writer = new ByteWriter(Buffer.allocUnsafeSlow(REUSED_VIEW_BYTES_MAX));
+  readonly #views = new Array<Buffer | undefined>(REUSED_VIEW_BYTES_MAX);
+  #memory: Buffer | undefined;
+
+  get content(): Buffer {
+    const w = this.#writer;
+    if (w.length >= REUSED_VIEW_BYTES_MAX) return w.view();
+    const memory = w.reserve(0);
+    if (memory !== this.#memory) {
+      this.#memory = memory;
+      this.#views.fill(undefined);
+    }
+    this.#views[w.length] ??= w.view();
+    return this.#views[w.length]!;
+  }
+
+  begin(): ByteWriter {
+    this.#writer.clear();
+    return this.#writer;
   }
 }
 
@@ -206,12 +287,4 @@ function mergePredecessors(present: readonly PresentKeys[]): Map<number, Predece
     }
   }
   return merged;
-}
-
-function createTableKey({ number }: Keyspace, slot: Slot, key: Buffer): Buffer {
-  const tableKey = Buffer.allocUnsafe(TABLE_KEY_PREFIX_BYTES + key.length);
-  tableKey[0] = number;
-  tableKey.writeUInt16BE(slot, 1);
-  tableKey.set(key, TABLE_KEY_PREFIX_BYTES);
-  return tableKey;
 }

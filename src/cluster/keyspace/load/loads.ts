@@ -7,7 +7,6 @@
 // A load is only a time, by which later writes are recognized (load-stamp.ts). The nodes keep no
 // progress, so any node takes any batch, and a batch may be repeated.
 
-import { copyUnpooled } from '../../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { formatRelease, LOAD_RELEASE } from '../../../base/release.ts';
@@ -32,6 +31,7 @@ import { LoadLink, type PeerCalls, type RemoteStep, tooManyBatches } from './loa
 import { findMissingCopies, nameReplicas } from './load-quorum.ts';
 import { LoadReplica } from './load-replica.ts';
 import { chooseLoadTime } from './load-stamp.ts';
+import { ParcelMemory } from './parcel-memory.ts';
 import { UnfinishedRestores } from './unfinished-restores.ts';
 
 /** A node works on this many batches that commands have sent to it. A command sends two. */
@@ -82,6 +82,8 @@ interface BatchPart extends SlotSpan {
 
 export class Loads {
   readonly restores: UnfinishedRestores;
+  /** A batch that is in this memory reaches the job without a copy. */
+  readonly memory: ParcelMemory;
   readonly #context: ReplicationContext;
   readonly #dependencies: LoadsDependencies;
   readonly #link: LoadLink;
@@ -92,10 +94,12 @@ export class Loads {
   #batchCount = 0;
 
   constructor(context: ReplicationContext, dependencies: LoadsDependencies) {
-    const link = new LoadLink(context, dependencies.calls);
+    const memory = new ParcelMemory(context.clock, dependencies.jobs);
+    const link = new LoadLink(context, dependencies.calls, memory);
     const replicas = new LoadReplica(context, link);
     this.#context = context;
     this.#dependencies = dependencies;
+    this.memory = memory;
     this.#link = link;
     this.#replicas = replicas;
     this.restores = new UnfinishedRestores(context, link);
@@ -107,7 +111,8 @@ export class Loads {
       else context.replica.loads.end(keyspace, time);
     });
     this.#coordinate = link.defineStep('coordinate', (batch: CoordinatedBatch) => {
-      return new BatchCoordinator({ ...dependencies, context, link, replicas }, batch).run();
+      const parts = { context, link, memory, replicas };
+      return new BatchCoordinator({ ...dependencies, ...parts }, batch).run();
     });
   }
 
@@ -248,9 +253,7 @@ export class Loads {
   /** Tries the next primary if one has no room or a failing disk. */
   async #loadPart(request: LoadRequest, part: BatchPart): Promise<BatchResult> {
     const { encodingLimits = DEFAULT_ENCODING_LIMITS, keyspace, time } = request;
-    const { fromSlot, toSlot } = part;
-    // A job gets a copy of all the memory that its buffers refer to.
-    const bytes = part.bytes.length < request.batch.length ? copyUnpooled(part.bytes) : part.bytes;
+    const { bytes, fromSlot, toSlot } = part;
     const candidates = this.#listCoordinators(keyspace, fromSlot);
     for (const member of candidates) {
       const parcel = this.#link.drawId();

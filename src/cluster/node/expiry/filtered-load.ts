@@ -10,7 +10,7 @@ import {
 import { type BuildJob, buildIncomingTable } from '../../../parts/storage/transfer/transfer-job.ts';
 import { type BuildOrder, buildBatch } from '../../keyspace/load/batch-builder.ts';
 import type { LoadRules } from '../../keyspace/load/load-replica.ts';
-import { stampRecords } from '../../keyspace/load/load-stamp.ts';
+import { RecordStamper } from '../../keyspace/load/load-stamp.ts';
 import { OBJECT_FILTER } from './object-filter.ts';
 
 export const runJob: JobBody = async (disk, request, pace) => {
@@ -19,14 +19,17 @@ export const runJob: JobBody = async (disk, request, pace) => {
   const rules = job.rules as LoadRules;
   const select = mergeWithAbsent(rules);
   const counter = new ContentsCounter(rules);
-  function* listEntries() {
-    for (const [key, stamped] of stampRecords(asBuffer(rules.records), rules)) {
-      const object = select(key, stamped);
-      if (object === undefined) continue;
-      counter.add(key, object, false);
-      yield [key, object] as const;
+  const stamper = new RecordStamper(asBuffer(rules.records), rules);
+  const readEntry = () => {
+    while (stamper.next()) {
+      const { key } = stamper;
+      const value = select(key, stamper.object);
+      if (value === undefined) continue;
+      counter.add(key, value, false);
+      return { key, value };
     }
-  }
-  const source = { filter: OBJECT_FILTER, entries: listEntries() };
+    return undefined;
+  };
+  const source = { filter: OBJECT_FILTER, readEntry };
   return (await buildIncomingTable(disk, job, pace, source)) ? counter.contents : undefined;
 };

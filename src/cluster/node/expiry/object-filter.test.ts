@@ -6,7 +6,12 @@ import { actorOf } from '../../../dynamo/causality/dot.ts';
 import { firstStrippableMs, stripExpired } from '../../../dynamo/causality/expired-values.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../../dynamo/causality/siblings.ts';
+import {
+  DYING_MARK,
+  EXPIRING_FIELDS_MARK,
+} from '../../../dynamo/replication/replica/entry-marks.ts';
 import { HINTS_KEYSPACE } from '../../../dynamo/replication/replica/hint-store.ts';
+import { encodeValue } from '../../../parts/datatypes/envelope.ts';
 import { NEVER } from '../../../parts/storage/expiry-filter.ts';
 import { OBJECT_FILTER } from './object-filter.ts';
 
@@ -35,6 +40,26 @@ test('the filter on encoded bytes matches stripExpired() on objects', () => {
     equal(OBJECT_FILTER.expiryOf(HINTS_KEYSPACE, bytes), NEVER);
   });
   fc.assert(property, { numRuns: 400 });
+});
+
+test('a collection is marked by its own expiry and by those of its fields', () => {
+  const marksOf = (id: number, expiresAt: number, fieldMs: number) => {
+    const expiries =
+      fieldMs > 0 ? { nextMs: fieldMs, lastMs: fieldMs, expiredCount: 0 } : undefined;
+    const kind = { format: 2, type: 'hash', encoding: 'listpack' } as const;
+    const head = { ...kind, expiries, nextPage: 3, metadata: Buffer.alloc(0), roots: [] };
+    const dot = { actor: actorOf(1, 1), counter: 3 };
+    const facts = { dot, time: 9, expiresAt, isTombstone: false, isCollection: true } as const;
+    const object = writeSibling(EMPTY_OBJECT, [], { ...facts, value: encodeValue({ id, head }) });
+    return OBJECT_FILTER.marksOf(Buffer.alloc(4), encodeObject(object), false);
+  };
+  // The id 3 equals the format of a head with expiries, and the last id takes several bytes.
+  for (const id of [0, 3, 2 ** 40]) {
+    deepEqual(
+      [marksOf(id, 0, 0), marksOf(id, 5, 0), marksOf(id, 0, 5), marksOf(id, 5, 5)],
+      [0, DYING_MARK, EXPIRING_FIELDS_MARK, DYING_MARK | EXPIRING_FIELDS_MARK],
+    );
+  }
 });
 
 test('a corrupt object never makes the filter throw or grow a value', () => {

@@ -4,6 +4,7 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { hasExpiriesAt } from '../../../parts/datatypes/envelope.ts';
 import type { ScanLimits } from '../../../parts/storage/engine.ts';
 import { decodeObject, readVersion } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
@@ -39,7 +40,7 @@ export function marksOfKey(slot: Slot, bytes: Buffer, from: number): number {
  */
 export function marksOfObject(value: Buffer, isPrefix: boolean): number {
   // Every entry of every flush and compaction passes here, so typical entries are not decoded.
-  if (!isPrefix && plain.read(value, 0, value.length)) {
+  if (!isPrefix && plain.readAnyType(value, 0, value.length) && !mayHaveExpiringFields(plain)) {
     return plain.isTombstone || plain.expiresAt !== 0 ? DYING_MARK : 0;
   }
   try {
@@ -52,4 +53,8 @@ export function marksOfObject(value: Buffer, isPrefix: boolean): number {
     if (!hasCode(error, 'BAD_BYTES')) throw error;
     return DYING_MARK | EXPIRING_FIELDS_MARK;
   }
+}
+
+export function mayHaveExpiringFields({ bytes, isCollection, valueFrom }: PlainObject): boolean {
+  return isCollection && hasExpiriesAt(bytes, valueFrom);
 }

@@ -12,7 +12,12 @@ import { isReplacedBy, PlainObject } from '../../causality/plain-object.ts';
 import { mergeObjects } from '../../causality/siblings.ts';
 import { DigestSum } from '../../protocol/key-digest.ts';
 import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
-import { marksOfKey, marksOfObject, PAGE_MARK } from '../replica/entry-marks.ts';
+import {
+  marksOfKey,
+  marksOfObject,
+  mayHaveExpiringFields,
+  PAGE_MARK,
+} from '../replica/entry-marks.ts';
 import { expiryBucketOf, NO_BUCKET, roundToBucket } from '../replica/expiry/expiry-buckets.ts';
 import { deadFrom } from '../replica/purge-watermarks.ts';
 
@@ -100,7 +105,9 @@ export class ContentsCounter {
   /** With `isPrefix`, `object` is only the version of an object. Throws BAD_BYTES. */
   add(tableKey: Buffer, object: Buffer, isPrefix: boolean): void {
     const sums = this.#sumsOf(slotOf(tableKey) as Slot);
-    const isPlain = !isPrefix && this.#plain.read(object, 0, object.length);
+    const plain = this.#plain;
+    const isPlain =
+      !isPrefix && plain.readAnyType(object, 0, object.length) && !mayHaveExpiringFields(plain);
     const deadFromMs = isPlain ? this.#notePlain(sums) : this.#noteVersion(sums, object);
     const keyMarks = marksOfKey(sums.slot, tableKey, TABLE_KEY_PREFIX_BYTES);
     sums.marks |= keyMarks | (isPlain ? 0 : marksOfObject(object, isPrefix));

@@ -11,7 +11,7 @@
 // block's checksum is verified before the block is read. If the block is nevertheless malformed,
 // reading it throws BAD_BYTES.
 
-import { ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteSpan, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import {
   type EntryKind,
   POINTER,
@@ -240,6 +240,7 @@ export class BlockWriter {
   readonly #keys = new ByteWriter(BLOCK_BYTES);
   readonly #records = new ByteWriter(2 * BLOCK_BYTES);
   readonly #restarts = new ByteWriter(256);
+  readonly #keyEnd = new ByteSpan();
   #entries = 0;
 
   get length(): number {
@@ -270,7 +271,8 @@ export class BlockWriter {
     this.#keys.varint(from);
     this.#keys.varint(key.length - from);
     this.#keys.varint(this.#records.length - recordAt);
-    this.#keys.raw(from === 0 ? key : key.subarray(from));
+    this.#keyEnd.pointAt(key, from, key.length - from);
+    this.#keys.span(this.#keyEnd);
     this.#entries += 1;
   }
 

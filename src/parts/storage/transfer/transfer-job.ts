@@ -72,8 +72,8 @@ export type ValueVisitor = (key: TableKey, value: Buffer, isPrefix: boolean) => 
 
 export interface EntrySource {
   readonly filter: ExpiryFilter;
-  /** In ascending order of the keys. */
-  readonly entries: Iterable<readonly [TableKey, Buffer]>;
+  /** Returns the entries by ascending key, and then undefined. A call may reuse earlier buffers. */
+  readEntry(): Pick<TableEntry, 'key' | 'value'> | undefined;
 }
 
 export function nameOfFile(file: TransferFile, tableNumber: number): string {
@@ -166,13 +166,14 @@ export async function buildIncomingTable(
   disk: Disk,
   job: BuildJob,
   pace: JobPace,
-  { entries, filter }: EntrySource,
+  { filter, readEntry }: EntrySource,
 ): Promise<boolean> {
   const stripper = new ExpiryStripper(filter, 0);
   const output = new OutgoingFiles(disk, { ...job, ownNumber: job.number }, stripper);
   try {
     let unpaced = 0;
-    for (const [key, value] of entries) {
+    for (let entry = readEntry(); entry !== undefined; entry = readEntry()) {
+      const { key, value } = entry;
       const writing = output.add(key, value);
       if (writing !== undefined) await writing;
       unpaced += key.length + value.length;

@@ -61,14 +61,20 @@ export const LOAD_ROUTES = [
     params: LoadParams,
     body: BYTES,
     bodyLimit: BATCH_BYTES_MAX,
+    readsBody: true,
     returns: ['The keys are durable.', BatchResponse],
     problems: { ...NO_KEYSPACE, ...NO_ROOM },
-    async run({ node, keyspace, params, bytes: batch, request, view }) {
+    async run({ node, keyspace, params, reply, request, shared, view }) {
       const account = accountOf(request);
       const { access, settings } = view.resp.info;
       const { encodingLimits } = settings;
       const { time } = params;
+      const declared = Number(request.headers['content-length'] ?? 0);
+      const length = declared <= BATCH_BYTES_MAX ? declared : 0;
+      shared.memory.reserve(reply, length);
+      const memory = node.loads.memory.take(length);
       try {
+        const batch = await shared.memory.readBody(request, reply, memory);
         if (!account.rights.isAdmin && hasStoredFormats(batch)) {
           const denied = { account, reason: 'command', object: '@admin' } as const;
           throw recordDenial(request, access, denied);
@@ -80,6 +86,8 @@ export const LOAD_ROUTES = [
       } catch (error) {
         if (!hasCode(error, 'BAD_BYTES')) throw error;
         throw badRequest(`the batch is invalid: ${error.message}`, 'Use kvorum import.');
+      } finally {
+        node.loads.memory.release(memory);
       }
     },
   }),

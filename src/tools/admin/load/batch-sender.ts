@@ -23,11 +23,13 @@ const IN_FLIGHT_MAX = 2;
 const TURN_BYTES = 256 * 1024;
 /** A node holds a built batch in memory, so its collections may grow only by this factor. */
 const BUILT_FACTOR_MAX = 2;
+/** A batch ends with the entry that crosses the target, so its memory is this much larger. */
+const SLACK_BYTES = 1024 * 1024;
 
 export interface SenderOptions {
   /** Resolves when the batch is durable. */
   send(batch: Buffer): Promise<BatchResult>;
-  /** Called for each batch, in their order. */
+  /** Called for each batch, in their order. The memory of the batch is reused afterwards. */
   onResult(result: BatchResult, batch: Buffer): void;
   /** The size at which a batch ends. */
   readonly target?: { readonly bytes: number; readonly keys: number };
@@ -35,15 +37,19 @@ export interface SenderOptions {
 
 interface Batch {
   readonly bytes: Buffer;
+  readonly memory: Buffer;
   /** Whether it has chunks of a collection that began in an earlier batch. */
   readonly isContinuation: boolean;
 }
 
 export class BatchSender {
   readonly #options: SenderOptions;
-  readonly #writer = new BatchWriter();
+  readonly #writer: BatchWriter;
+  /** The memory of the current batch, and that of batches which are done. */
+  #memory: Buffer;
+  readonly #unusedMemory: Buffer[] = [];
   readonly #unsent: Batch[] = [];
-  readonly #inFlight: { readonly batch: Buffer; readonly result: Promise<BatchResult> }[] = [];
+  readonly #inFlight: { readonly batch: Batch; readonly result: Promise<BatchResult> }[] = [];
   /** The tokens of the collections that have begun in the current batch. */
   readonly #tokens = new Set<number>();
   #keys = 0;
@@ -55,6 +61,8 @@ export class BatchSender {
 
   constructor(options: SenderOptions) {
     this.#options = options;
+    this.#memory = this.#takeMemory();
+    this.#writer = new BatchWriter(this.#memory);
   }
 
   /** Whether flush() must be awaited before more is added. */
@@ -92,9 +100,9 @@ export class BatchSender {
 
   /** Starts to send the complete batches. Rejects if an earlier batch has failed. */
   async flush(): Promise<void> {
-    for (const { bytes: batch, isContinuation } of this.#unsent.splice(0)) {
-      await this.#receiveUntil(isContinuation ? 0 : IN_FLIGHT_MAX - 1);
-      const result = this.#options.send(batch);
+    for (const batch of this.#unsent.splice(0)) {
+      await this.#receiveUntil(batch.isContinuation ? 0 : IN_FLIGHT_MAX - 1);
+      const result = this.#options.send(batch.bytes);
       // A failure is reported when the result is awaited.
       result.catch(() => undefined);
       this.#inFlight.push({ batch, result });
@@ -130,11 +138,19 @@ export class BatchSender {
 
   #endBatch(): void {
     if (this.#writer.length === 0) return;
-    this.#unsent.push({ bytes: this.#writer.take(), isContinuation: this.#isContinuation });
+    const memory = this.#memory;
+    this.#memory = this.#takeMemory();
+    const bytes = this.#writer.take(this.#memory);
+    this.#unsent.push({ bytes, memory, isContinuation: this.#isContinuation });
     this.#tokens.clear();
     this.#keys = 0;
     this.#builtBytes = 0;
     this.#isContinuation = false;
+  }
+
+  #takeMemory(): Buffer {
+    const { bytes } = this.#options.target ?? BATCH_TARGET;
+    return this.#unusedMemory.pop() ?? Buffer.allocUnsafeSlow(bytes + SLACK_BYTES);
   }
 
   async #receiveUntil(inFlightMax: number): Promise<void> {
@@ -143,7 +159,8 @@ export class BatchSender {
       const received = await result;
       this.#abandonment.signal.throwIfAborted();
       this.#inFlight.shift();
-      this.#options.onResult(received, batch);
+      this.#options.onResult(received, batch.bytes);
+      this.#unusedMemory.push(batch.memory);
     }
   }
 }

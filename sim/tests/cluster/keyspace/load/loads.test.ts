@@ -6,6 +6,7 @@ import {
   BATCH_KEYS_MAX,
   BatchWriter,
 } from '../../../../../src/cluster/keyspace/load/load-batch.ts';
+import { ParcelMemory } from '../../../../../src/cluster/keyspace/load/parcel-memory.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../../../../src/dynamo/ring/slot.ts';
 import { BackupChain, registerConsumer } from '../../../../cluster/backup-chain.ts';
@@ -272,4 +273,27 @@ test('a cluster with members of the previous release loads no tables, and says s
   const begun = await s.world.settle(s.node().loads.begin(LATEST));
   match('refusal' in begun ? begun.refusal : '', /not all members run release 0\.6\.0/);
   await rejects(s.load(createStrings(1)), { code: 'NOT_UPGRADED' });
+});
+
+test('the batches of a load reuse their memory, also after a refused batch', async (t) => {
+  const take = t.mock.method(ParcelMemory.prototype, 'take');
+  const countBuffers = () => new Set(take.mock.calls.map(({ result }) => result?.buffer)).size;
+  const s = await LoadScenario.start();
+  const batches = ['a', 'b', 'c', 'd'].map((name): SourceKey[] => {
+    return [
+      { key: `{tag}string-${name}`, strings: [name.repeat(1_000)] },
+      { key: `{tag}hash-${name}`, fields: createFields(100, name) },
+    ];
+  });
+  const repeatedKey = encodeBatch([...batches[0]!, ...batches[0]!]);
+  const loadAfterRefusal = async (keys: readonly SourceKey[]) => {
+    await rejects(s.world.settle(s.startBatch(repeatedKey)), { code: 'BAD_BYTES' });
+    deepEqual(await s.load(keys), {});
+    await s.world.runFor(100);
+  };
+  await loadAfterRefusal(batches[0]!);
+  const buffers = countBuffers();
+  for (const keys of batches.slice(1)) await loadAfterRefusal(keys);
+  equal(countBuffers(), buffers);
+  await s.expect(batches.flat(), 'n2');
 });

@@ -48,7 +48,10 @@ const OUTCOMES: Readonly<Record<LoadException, Outcome>> = {
 export interface TableWriterOptions extends Pick<SenderOptions, 'send'> {
   readonly load: Pick<TableLoad, 'fromSlot' | 'acceptsStoredFormats'>;
   readonly staging: StagingArea;
-  /** Called for each added key when it is durable, in the order in which the keys were added. */
+  /**
+   * Called for each added key when it is durable, in the order in which the keys were added. The
+   * bytes of the key are valid only during the call.
+   */
   onDone(key: Buffer, outcome: Outcome): void;
 }
 
