@@ -47,7 +47,7 @@ import {
   readSections,
   type Section,
 } from './load-batch.ts';
-import { type LoadRecord, type Records, RecordsWriter } from './load-records.ts';
+import { type Records, RecordsWriter } from './load-records.ts';
 import {
   type BuiltCollection,
   buildCollection,
@@ -135,10 +135,8 @@ class BatchBuilder {
   /** The index of the current key. */
   #index = 0;
   #siblingsMax = 1;
-  /** The current slot, its records, and its unfinished collections by their tokens. */
+  /** The current slot, and its unfinished collections by their tokens. */
   #slot = 0 as Slot;
-  #keys: LoadRecord[] = [];
-  #pages: LoadRecord[] = [];
   readonly #chunks = new Map<number, JoinedChunks>();
 
   constructor(order: BuildOrder) {
@@ -180,10 +178,8 @@ class BatchBuilder {
   #endSlot(): void {
     for (const joined of this.#chunks.values()) this.#addPartial(joined, undefined);
     this.#chunks.clear();
-    this.#keyWriter.addSlot(this.#slot, this.#keys);
-    this.#pageWriter.addSlot(this.#slot, this.#pages);
-    this.#keys = [];
-    this.#pages = [];
+    this.#keyWriter.endSlot();
+    this.#pageWriter.endSlot();
   }
 
   #checkKey(key: Buffer, bytesMax: number): void {
@@ -291,7 +287,7 @@ class BatchBuilder {
   #putPages(id: CollectionId, pages: readonly NumberedPage[]): void {
     for (const [page, value] of pages) {
       const key = pageKey({ slot: this.#slot, id, page });
-      this.#pages.push({ key, index: 0, values: [{ value, expiresAt: 0 }] });
+      this.#pageWriter.add(this.#slot, { key, index: 0, values: [{ value, expiresAt: 0 }] });
       this.#count(key.length + value.length);
     }
   }
@@ -307,7 +303,7 @@ class BatchBuilder {
       if (hasCode(error, 'VALUE_TOO_LARGE')) return 'too-large';
       throw error;
     }
-    this.#keys.push({ key, index: this.#index, values });
+    this.#keyWriter.add(this.#slot, { key, index: this.#index, values });
     this.#siblingsMax = Math.max(this.#siblingsMax, values.length);
     this.#count(key.length + bytes);
     return undefined;

@@ -9,7 +9,7 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import type { TransferRange } from '../../../parts/storage/table-transfer.ts';
 
-export interface LoadRecord {
+interface LoadRecord {
   readonly key: Buffer;
   readonly index: number;
   readonly values: readonly ChunkValue[];
@@ -39,46 +39,85 @@ export interface Records {
 
 const span = new ByteSpan();
 
+/**
+ * Writes each record at once, so that no object of a key outlives a collection of the young
+ * generation. Keys usually arrive in order. Otherwise the records of their slot are sorted later.
+ */
 export class RecordsWriter {
   readonly #writer: ByteWriter;
   #count = 0;
   #first: KeyPosition | undefined;
   #last: KeyPosition | undefined;
+  /** The offset of the current slot's first record, and the slot's last key so far. */
+  #slotAt = 0;
+  #lastKey: Buffer | undefined;
+  #isSorted = true;
 
   constructor(memory: Buffer) {
     this.#writer = new ByteWriter(memory);
   }
 
-  /** Sorts and adds all records of a slot. Throws BAD_BYTES if a key is repeated. */
-  addSlot(slot: Slot, records: LoadRecord[]): void {
+  /** The caller must call endSlot() before it adds a record of a later slot. */
+  add(slot: Slot, { index, key, values }: LoadRecord): void {
     const w = this.#writer;
-    let before: Buffer | undefined;
-    for (const { index, key, values } of records.sort((a, b) => a.key.compare(b.key))) {
-      if (before?.equals(key)) throw badBytes(`a batch has a key or page of slot ${slot} twice`);
-      before = key;
-      this.#first ??= [slot, key.toString('latin1')];
-      w.u16(slot);
-      writeBytes(w, key);
-      w.varint(index);
-      w.u32(0);
-      const valuesAt = w.length;
-      for (const { expiresAt, isCollection, value } of values) {
-        w.u8(isCollection ? 1 : 0);
-        w.varint(expiresAt);
-        writeBytes(w, value);
-      }
-      w.patchU32(valuesAt - 4, w.length - valuesAt);
+    this.#isSorted &&= this.#lastKey === undefined || this.#lastKey.compare(key) < 0;
+    this.#lastKey = key;
+    this.#count += 1;
+    w.u16(slot);
+    writeBytes(w, key);
+    w.varint(index);
+    w.u32(0);
+    const valuesAt = w.length;
+    for (const { expiresAt, isCollection, value } of values) {
+      w.u8(isCollection ? 1 : 0);
+      w.varint(expiresAt);
+      writeBytes(w, value);
     }
-    this.#count += records.length;
-    if (before !== undefined) this.#last = [slot, before.toString('latin1')];
+    w.patchU32(valuesAt - 4, w.length - valuesAt);
+  }
+
+  /** Throws BAD_BYTES if a key is repeated. */
+  endSlot(): void {
+    if (this.#lastKey === undefined) return;
+    const records = this.#writer.view(this.#slotAt);
+    const lastKey = this.#isSorted ? this.#lastKey : sortRecords(records);
+    const first = new RecordsReader(records);
+    first.next();
+    this.#first ??= [first.slot, first.key.view().toString('latin1')];
+    this.#last = [first.slot, lastKey.toString('latin1')];
+    this.#slotAt = this.#writer.length;
+    this.#lastKey = undefined;
+    this.#isSorted = true;
   }
 
   /** Returns undefined if there are no records. */
   finish(): Records | undefined {
+    this.endSlot();
     if (this.#first === undefined || this.#last === undefined) return undefined;
     const outline = { count: this.#count, first: this.#first, last: this.#last };
     return { outline, bytes: this.#writer.view() };
   }
+}
+
+/** Sorts the records of one slot in place, and returns the last key. Throws BAD_BYTES. */
+function sortRecords(records: Buffer): Buffer {
+  const unsorted = Buffer.allocUnsafe(records.length);
+  records.copy(unsorted);
+  const places: { readonly key: Buffer; readonly from: number; readonly to: number }[] = [];
+  const reader = new RecordsReader(unsorted);
+  while (reader.next()) {
+    places.push({ key: reader.key.view(), from: places.at(-1)?.to ?? 0, to: reader.end });
+  }
+  let at = 0;
+  let before: Buffer | undefined;
+  for (const { from, key, to } of places.sort((a, b) => a.key.compare(b.key))) {
+    if (before?.equals(key)) {
+      throw badBytes(`a batch has a key or page of slot ${reader.slot} twice`);
+    }
+    before = key;
+    at += unsorted.copy(records, at, from, to);
+  }
+  return before as Buffer;
 }
 
 /** Like ByteWriter.bytes(), which takes several times as long in shared memory. */
@@ -101,6 +140,11 @@ export class RecordsReader {
   constructor(bytes: Buffer) {
     this.#bytes = bytes;
     this.#reader = new ByteReader(bytes);
+  }
+
+  /** The offset after the current record. */
+  get end(): number {
+    return this.#reader.at;
   }
 
   /** Advances to the next record. Returns false after the last record. */
@@ -133,12 +177,12 @@ export class RecordsReader {
     only.expiresAt = r.varint();
     const length = r.varint();
     only.value.pointAt(this.#bytes, r.skip(length), length);
-    return r.at === this.#reader.at ? only : undefined;
+    return r.at === this.end ? only : undefined;
   }
 
   readValues(): ChunkValue[] {
     const values: ChunkValue[] = [];
-    for (const r = new ByteReader(this.#bytes, this.#valuesAt); r.at < this.#reader.at; ) {
+    for (const r = new ByteReader(this.#bytes, this.#valuesAt); r.at < this.end; ) {
       const isCollection = r.u8() === 1 || undefined;
       values.push({ isCollection, expiresAt: r.varint(), value: r.bytes() });
     }
