@@ -1,6 +1,6 @@
 // The memory budget for the bodies of all HTTP requests, and for values that wait to be sent. A
 // body is charged as it arrives, so a client that announces a large body and sends nothing holds
-// nothing.
+// nothing. Only the batch of a load is charged at once, because its memory is taken in advance.
 
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
@@ -98,6 +98,14 @@ export class RequestMemory {
     if (refusal !== undefined) throw refusal;
     return body.subarray(0, length);
   }
+}
+
+/**
+ * Waits for the end of a body that nobody has begun to read. An earlier response would reset the
+ * connection of a client that asked to close it, and that client would not see the response.
+ */
+export async function discardUnreadBody({ raw }: FastifyRequest): Promise<void> {
+  if (raw.readableFlowing === null) await Promise.allSettled([finished(raw.resume())]);
 }
 
 /** Maps each connection to its pending onResponseFinished() callbacks. */

@@ -2,6 +2,9 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
+import { request } from 'node:http';
+import { finished } from 'node:stream/promises';
 import { type TestContext, test } from 'node:test';
 import fastify, { type FastifyInstance, type RouteOptions } from 'fastify';
 import { SimCluster } from '../../../sim/cluster/cluster.ts';
@@ -9,6 +12,7 @@ import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
 import { silentLog } from '../../base/host/node-log.ts';
+import { BATCH_BYTES_MAX } from '../../cluster/keyspace/load/load-batch.ts';
 import type { ProposedChange } from '../../cluster/node/control/members/change-preview.ts';
 import type {
   ChangePreview,
@@ -143,4 +147,18 @@ test('a malformed cursor of a chunk is the fault of the client', async (t) => {
   const { app, startNode } = await createApp(t);
   await startNode();
   equal((await app.inject('/v1/keyspaces/0/chunks?from=AA')).statusCode, 400);
+});
+
+test('a client that closes its connection can send all of a batch that is refused', async (t) => {
+  const { app, startNode } = await createApp(t);
+  const origin = await app.listen({ host: '127.0.0.1', port: 0 });
+  const postBatch = async (keyspace: string) => {
+    const url = `${origin}/v1/keyspaces/${keyspace}/loads/1/batches`;
+    const sent = request(url, { method: 'POST', agent: false }).end(Buffer.alloc(BATCH_BYTES_MAX));
+    const [[response]] = await Promise.all([once(sent, 'response'), finished(sent)]);
+    return response.resume().statusCode;
+  };
+  equal(await postBatch('0'), 503);
+  await startNode();
+  equal(await postBatch('missing'), 404);
 });

@@ -19,6 +19,7 @@ import { findKeyspace, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import { type Json, optional, text } from '../api/schema.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { notReady } from './problem.ts';
+import { discardUnreadBody } from './request-memory.ts';
 import type { SharedResources } from './response-body.ts';
 
 /** The parts of an HTTP server that its routes use. */
@@ -164,6 +165,14 @@ export function route<Params, Query, Body, Response extends BodySchema>(
   }
   const usesKeyspace = url.includes('/:keyspace/') && !spec.followsSwaps;
   return (app, tag, shared) => {
+    const handle = async ({ params }: FastifyRequest, reply: FastifyReply) => {
+      const run = () => spec.run(new Call(reply.code(status), shared));
+      if (!usesKeyspace) return run();
+      return shared.view.resp.info.databases.run((params as { keyspace: string }).keyspace, run);
+    };
+    const handleWithBody = (request: FastifyRequest, reply: FastifyReply) => {
+      return handle(request, reply).finally(() => discardUnreadBody(request));
+    };
     app.route({
       method,
       url,
@@ -172,11 +181,7 @@ export function route<Params, Query, Body, Response extends BodySchema>(
       config: { right, isLogged, readsBody: spec.readsBody },
       schema: { ...withoutUndefined(described), tags: [tag], response },
       ...(spec.isVerbatim && { serializerCompiler: () => JSON.stringify }),
-      async handler({ params }, reply) {
-        const run = () => spec.run(new Call(reply.code(status), shared));
-        if (!usesKeyspace) return run();
-        return shared.view.resp.info.databases.run((params as { keyspace: string }).keyspace, run);
-      },
+      handler: spec.readsBody ? handleWithBody : handle,
     });
   };
 }

@@ -156,7 +156,10 @@ export class LoadLink {
     return random.u32() * 2 ** 20 + (random.u32() >>> 12);
   }
 
-  /** Rejects with NO_ANSWER or OVERLOADED. The caller must call dropParcel() in any case. */
+  /**
+   * Rejects with NO_ANSWER or OVERLOADED. The caller must call dropParcel() in any case. After a
+   * rejection, late pieces may be read from reused memory, so the member must not use the parcel.
+   */
   async sendParcel(member: MemberIndex, parcel: number, bytes: Buffer): Promise<void> {
     const { budget, view } = this.#context;
     if (member === view.self) {

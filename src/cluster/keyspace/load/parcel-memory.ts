@@ -1,7 +1,7 @@
 // The memory for the batches and records of loads. It is shared with the job thread and reused,
 // because fresh memory for each step took a third of a load's CPU time in copies, page faults and
-// garbage collections. A buffer has a reference count, and is freed when no load has used it for a
-// while.
+// garbage collections. A buffer has a reference count. The unused buffers are freed together, when
+// no buffer has become unused for a while.
 
 import { assert } from '../../../base/assert.ts';
 import type { Clock, Jobs, Timer } from '../../../base/host/host.ts';
