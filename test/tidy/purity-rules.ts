@@ -53,6 +53,7 @@ const PURE: readonly string[] = [
   'src/dynamo/protocol/write-guard.ts',
   'src/log/leader/leadership/batch-size.ts',
   'src/log/leader/check/check-quorum.ts',
+  'src/base/lists/bisect.ts',
   'src/base/lists/short-lists.ts',
   'src/log/leader/write-set/object-size.ts',
   'src/log/leader/write-set/undo-log.ts',

@@ -2,6 +2,7 @@
 // ranges and prefixes the values are also kept in order, in short blocks, so that an insertion
 // moves few elements.
 
+import { bisect } from '../../base/lists/bisect.ts';
 import type { Value } from './analysis.ts';
 
 /** A full block is split in half. */
@@ -70,22 +71,10 @@ export class Dictionary<Entry extends { readonly value: Value }> {
   /** Returns the index of the first block whose last value is not below `value`. */
   #findBlock(value: Value): number {
     const blocks = this.#blocks;
-    return countWhile(blocks.length, (index) => blocks[index]!.at(-1)!.value < value);
+    return bisect(blocks.length, (index) => blocks[index]!.at(-1)!.value < value);
   }
 }
 
 function findPlace(block: readonly { readonly value: Value }[], value: Value): number {
-  return countWhile(block.length, (index) => block[index]!.value < value);
-}
-
-/** Returns, by binary search, the first index at which `isBefore` is false. */
-function countWhile(length: number, isBefore: (index: number) => boolean): number {
-  let low = 0;
-  let high = length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (isBefore(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return bisect(block.length, (index) => block[index]!.value < value);
 }

@@ -2,6 +2,7 @@
 // removal moves few elements however long the list is.
 
 import { assert } from '../../../../base/assert.ts';
+import { bisect } from '../../../../base/lists/bisect.ts';
 
 /** The bounds are inclusive. They are latin1 strings, which sort like the bytes of the keys. */
 export interface Bounds {
@@ -86,18 +87,6 @@ export class SpanList<Span extends CountedSpan> {
 
 function findSpanIndex(chunk: readonly Bounds[], key: string): number {
   return bisect(chunk.length, (index) => chunk[index]!.last < key);
-}
-
-/** Returns the first index that is not too low, or `length` if all are. */
-function bisect(length: number, isTooLow: (index: number) => boolean): number {
-  let low = 0;
-  let high = length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (isTooLow(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 function weightOf({ entryCount }: CountedSpan): number {
