@@ -31,6 +31,12 @@ test('other bytes are copied, into the smallest buffer that suffices', () => {
   deepEqual(copy, source);
 });
 
+test('a small request gets no large buffer', () => {
+  const { memory } = createMemory();
+  memory.release(memory.take(100_000));
+  equal(memory.take(10).buffer.byteLength, 4096);
+});
+
 test('memory that no load has used for a while is given up', async () => {
   const { memory, world } = createMemory();
   const bytes = memory.take(10);

@@ -9,6 +9,8 @@ import type { Clock, Jobs, Timer } from '../../../base/host/host.ts';
 /** Longer than the pauses between the batches of a load. */
 const UNUSED_MS_MAX = 5_000;
 const CAPACITY_MIN = 4096;
+/** The budgets count requested bytes, so a small request must not hold a large buffer. */
+const OVERSIZE_FACTOR_MAX = 4;
 
 export class ParcelMemory {
   readonly #clock: Clock;
@@ -60,7 +62,9 @@ export class ParcelMemory {
   /** Prefers the smallest buffer that suffices, and among equal buffers the most recent. */
   #takeUnused(capacity: number): ArrayBufferLike | undefined {
     this.#unused.sort((a, b) => b.byteLength - a.byteLength);
-    const at = this.#unused.findLastIndex(({ byteLength }) => byteLength >= capacity);
+    const at = this.#unused.findLastIndex(({ byteLength }) => {
+      return byteLength >= capacity && byteLength <= OVERSIZE_FACTOR_MAX * capacity;
+    });
     return at < 0 ? undefined : this.#unused.splice(at, 1)[0];
   }
 
