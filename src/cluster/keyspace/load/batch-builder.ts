@@ -2,13 +2,14 @@
 // collections as RESTORE does, and sorts everything into the records of two tables: one for the
 // pages, and one for the keys.
 
-import { asBuffer, ByteReader, badBytes } from '../../../base/bytes.ts';
+import { asBuffer, ByteReader, type ByteSpan, badBytes } from '../../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import type { JobPace } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
+import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
@@ -69,6 +70,7 @@ const BUILT_BYTES_MAX = 160 * 1024 * 1024;
 export const OUTPUT_FACTOR = 3;
 const BYTES_PER_PACE_CHECK = 64 * 1024;
 const NO_OBJECT = { siblings: 0, bytes: 0 };
+const plain = new PlainObject();
 
 export interface BuildOrder {
   readonly batch: Uint8Array;
@@ -154,7 +156,7 @@ class BatchBuilder {
     this.#slot = slot;
     if (kind === 'saved-items') {
       for (const items = new ItemReader(this.#order.keyspace.number, body); items.next(); ) {
-        if (!isPageSpan(items.key)) yield this.#addSaved(items.key.view(), items.value.view());
+        if (!isPageSpan(items.key)) yield this.#addSaved(items.key.view(), items.value);
       }
       return;
     }
@@ -223,9 +225,14 @@ class BatchBuilder {
     return this.#putKey(key, live.slice(0, 1)) ?? 'siblings-dropped';
   }
 
-  #addSaved(key: Buffer, object: Buffer): void {
+  #addSaved(key: Buffer, object: ByteSpan): void {
     this.#checkKey(key, KEY_BYTES_MAX);
-    const saved = decodeObject(object);
+    const string = readLiveString(object, this.#order.nowMs);
+    if (string !== undefined) {
+      this.#endKey(this.#putKey(key, [string]));
+      return;
+    }
+    const saved = decodeObject(object.view());
     if (!hasPagedHead(saved)) this.#endKey(this.#putSaved(key, saved));
   }
 
@@ -315,6 +322,14 @@ class BatchBuilder {
     const why = `the values of a batch take more than ${BUILT_BYTES_MAX} bytes when they are built`;
     throw new KvorumError('VALUE_TOO_LARGE', why, 'Send smaller batches.');
   }
+}
+
+/** Most saved objects have a single live string, which is restored without decoding the object. */
+function readLiveString({ bytes, from, length }: ByteSpan, nowMs: number): ChunkValue | undefined {
+  if (!plain.read(bytes, from, length) || plain.isCounted || plain.isTombstone) return undefined;
+  const { expiresAt, valueFrom } = plain;
+  if (hasExpired(expiresAt, nowMs)) return undefined;
+  return { value: bytes.subarray(valueFrom, from + length), expiresAt };
 }
 
 /**

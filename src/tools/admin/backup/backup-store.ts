@@ -18,7 +18,8 @@ export interface BackupStore {
   readonly mayDecay?: boolean;
   list(): AsyncIterable<ListedFile>;
   sizeOf(name: string): Promise<number>;
-  read(name: string, offset: number, length: number): Promise<Buffer>;
+  /** The store may read into `memory`, which must have at least `length` bytes. */
+  read(name: string, offset: number, length: number, memory?: Buffer): Promise<Buffer>;
   /**
    * Excludes other writers, and removes the unfinished files of an interrupted writer. Rejects with
    * DIRECTORY_LOCKED.

@@ -43,9 +43,9 @@ export class DirectoryStore implements BackupStore {
     return this.#withFile(name, async (file) => (await file.stat()).size);
   }
 
-  read(name: string, offset: number, length: number): Promise<Buffer> {
+  read(name: string, offset: number, length: number, memory?: Buffer): Promise<Buffer> {
     return this.#withFile(name, async (file) => {
-      const bytes = Buffer.allocUnsafe(length);
+      const bytes = memory?.subarray(0, length) ?? Buffer.allocUnsafe(length);
       const { bytesRead } = await file.read(bytes, 0, length, offset);
       if (bytesRead < length) throw new Error('it is truncated');
       return bytes;

@@ -238,10 +238,14 @@ async function hashStart(
 ): Promise<Hash> {
   const hash = createHash('sha256');
   const offsets = Array.from({ length: Math.ceil(bytes / CHUNK_BYTES) }, (_, i) => i * CHUNK_BYTES);
-  const read = (offset: number) => store.read(name, offset, Math.min(CHUNK_BYTES, bytes - offset));
+  const hashed: Buffer[] = [];
+  const read = (offset: number) => {
+    return store.read(name, offset, Math.min(CHUNK_BYTES, bytes - offset), hashed.pop());
+  };
   for await (const chunk of readAhead(offsets, read)) {
     hash.update(chunk);
     onBytes?.(chunk.length);
+    hashed.push(chunk);
   }
   return hash;
 }
