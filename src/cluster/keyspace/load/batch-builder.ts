@@ -9,7 +9,6 @@ import type { JobPace } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
-import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
@@ -35,6 +34,7 @@ import {
   classifyLastChunk,
   classifyObject,
   hasPagedHead,
+  readLiveString,
   selectRestoredValues,
 } from '../restore/restore-counts.ts';
 import {
@@ -70,7 +70,6 @@ const BUILT_BYTES_MAX = 160 * 1024 * 1024;
 export const OUTPUT_FACTOR = 3;
 const BYTES_PER_PACE_CHECK = 64 * 1024;
 const NO_OBJECT = { siblings: 0, bytes: 0 };
-const plain = new PlainObject();
 
 export interface BuildOrder {
   readonly batch: Uint8Array;
@@ -322,14 +321,6 @@ class BatchBuilder {
     const why = `the values of a batch take more than ${BUILT_BYTES_MAX} bytes when they are built`;
     throw new KvorumError('VALUE_TOO_LARGE', why, 'Send smaller batches.');
   }
-}
-
-/** Most saved objects have a single live string, which is restored without decoding the object. */
-function readLiveString({ bytes, from, length }: ByteSpan, nowMs: number): ChunkValue | undefined {
-  if (!plain.read(bytes, from, length) || plain.isCounted || plain.isTombstone) return undefined;
-  const { expiresAt, valueFrom } = plain;
-  if (hasExpired(expiresAt, nowMs)) return undefined;
-  return { value: bytes.subarray(valueFrom, from + length), expiresAt };
 }
 
 /**

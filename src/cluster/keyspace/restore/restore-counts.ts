@@ -1,20 +1,27 @@
 // Counts the keys of a restore by outcome. The command line counts without a node where it knows
 // the outcome: in a slot that has not changed, and in a keyspace that a dry run has not created.
 
-import { ByteReader } from '../../../base/bytes.ts';
+import { ByteReader, type ByteSpan } from '../../../base/bytes.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import type { Glob } from '../../../base/glob.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
+import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { unhiddenSiblings } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { type Chunk, readChunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import {
+  type Chunk,
+  type ChunkValue,
+  readChunk,
+} from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import { hasOnlyExpiredFields, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import { decodeItems } from '../slot-reads/slot-items.ts';
 import { readPart } from '../slot-reads/slot-part.ts';
+
+const plain = new PlainObject();
 
 export interface RestoreCounts {
   /** Number of keys restored to their backed-up values. */
@@ -62,6 +69,18 @@ export function selectRestoredValues(
   // A collection has no siblings after its next change, so it is restored alone or not at all.
   if (conflictRule === 'latest' || newestFirst[0]?.isCollection) return newestFirst.slice(0, 1);
   return newestFirst.filter(({ isCollection }) => !isCollection).reverse();
+}
+
+/**
+ * Returns the result of selectRestoredValues() for an object with a single live string, without
+ * decoding the object. Returns undefined for every other object.
+ */
+export function readLiveString(saved: ByteSpan, nowMs: number): ChunkValue | undefined {
+  const { bytes, from, length } = saved;
+  if (!plain.read(bytes, from, length) || plain.isCounted || plain.isTombstone) return undefined;
+  const { expiresAt, valueFrom } = plain;
+  if (hasExpired(expiresAt, nowMs)) return undefined;
+  return { value: bytes.subarray(valueFrom, from + length), expiresAt };
 }
 
 export function classifyLastChunk({ value }: Chunk, nowMs: number): SavedState {
