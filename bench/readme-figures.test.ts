@@ -48,6 +48,20 @@ test('a fault shows the losses of both commands, and the longer outage', () => {
   ]);
 });
 
+test('a latency is won only in every round', () => {
+  const nameWinner = (range: string) => {
+    const [row] = deriveRows('latency', [
+      '| work  | system       | p99 |     range |',
+      '| ----- | ------------ | --: | --------: |',
+      `| \`SET\` | Kvorum       | 3.0 | ${range} |`,
+      '| `SET` | Valkey 9.1.0 | 4.0 |           |',
+    ]);
+    return row?.[2];
+  };
+  equal(nameWinner('0.60–0.90'), 'Kvorum');
+  equal(nameWinner('0.60–1.30'), 'neither');
+});
+
 test('the README agrees with the benchmarks page, which has each of its figures', () => {
   const derived = formatReadmeTable(read('docs/reference/benchmarks.md'));
   equal(findSection(read('README.md'), 'figures'), derived);

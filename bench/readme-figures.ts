@@ -71,12 +71,13 @@ function compareLatencies(page: string): Comparison {
 /** Compares a cost in a table that has a row for each system. */
 function compareWithValkey(rows: readonly Row[], readCost: (row: Row | undefined) => number) {
   const findRow = (name: string) => rows.find(({ system }) => system?.split(' ')[0] === name);
+  const own = findRow('Kvorum');
   return {
     rival: 'Valkey',
-    own: readCost(findRow('Kvorum')),
+    own: readCost(own),
     rivals: readCost(findRow('Valkey')),
     isLowerBetter: true,
-    isMixed: false,
+    isMixed: hasMixedRounds(own),
   };
 }
 
@@ -91,7 +92,6 @@ function compareRates(page: string, { part, work, title }: SelectedRate): Compar
   const found = readTable(page, part).find((each) => each.work === work);
   const row = parseNumber(found?.['÷']) > 0 ? found : undefined;
   const rivalColumn = Object.keys(row ?? {})[2] ?? '';
-  const ratios = row?.range?.split('–').map(Number) ?? [];
   return {
     title: `${title}, per second`,
     rival: rivalColumn.split(' ')[0] as string,
@@ -99,8 +99,14 @@ function compareRates(page: string, { part, work, title }: SelectedRate): Compar
     rivals: parseNumber(row?.[rivalColumn]),
     digits: 0,
     isLowerBetter: false,
-    isMixed: Math.min(...ratios) < 1 && Math.max(...ratios) > 1,
+    isMixed: hasMixedRounds(row),
   };
+}
+
+/** Whether the ratios of the rounds lie on both sides of 1. */
+function hasMixedRounds(row: Row | undefined): boolean {
+  const ratios = row?.range?.split('–').map(Number) ?? [];
+  return Math.min(...ratios) < 1 && Math.max(...ratios) > 1;
 }
 
 /** Returns NaN for a cell that is missing or has a dash. */

@@ -35,7 +35,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [localReads, 300],
   [acrossGroups, 420],
   [processes, 210],
-  [latency, 210],
+  [latency, 330],
   [failover, 210],
   [serverDeath, 360],
   [scan, 540],

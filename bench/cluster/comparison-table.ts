@@ -29,9 +29,11 @@ export function formatRatio([first, second]: readonly Measurement[]): [
   range: string,
 ] {
   if (first === undefined || second === undefined) return ['–', '–'];
-  const ratios = first.ratiosTo(second);
-  const range = `${fixed(Math.min(...ratios), 2)}–${fixed(Math.max(...ratios), 2)}`;
-  return [fixed(first.rate / second.rate, 2), range];
+  return [fixed(first.rate / second.rate, 2), formatRange(first.ratiosTo(second))];
+}
+
+export function formatRange(ratios: readonly number[]): string {
+  return `${fixed(Math.min(...ratios), 2)}–${fixed(Math.max(...ratios), 2)}`;
 }
 
 function nameSystems(results: Results): string[] {

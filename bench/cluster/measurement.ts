@@ -27,6 +27,7 @@ export class Measurement {
   /** Load figures summed over all rounds. */
   figures = new LoadFigures();
   readonly #rates: number[] = [];
+  readonly #p99sMs: number[] = [];
   /** The CPU time of each server's main thread, by process id. */
   readonly #mainThreadMs = new Map<number, number>();
   #seconds = 0;
@@ -54,6 +55,11 @@ export class Measurement {
   /** Divides the rate of each round by the rate of the same round of another measurement. */
   ratiosTo(other: Measurement): number[] {
     return this.#rates.map((rate, round) => rate / (other.#rates[round] as number));
+  }
+
+  /** Divides the p99 of each round by the p99 of the same round of another measurement. */
+  p99RatiosTo(other: Measurement): number[] {
+    return this.#p99sMs.map((ms, round) => ms / (other.#p99sMs[round] as number));
   }
 
   /** The CPU time of all servers for one operation. */
@@ -106,6 +112,7 @@ export class Measurement {
       this.#mainThreadMs.set(pid, (this.#mainThreadMs.get(pid) ?? 0) + usedMs);
     }
     this.#rates.push(figures.done / seconds);
+    this.#p99sMs.push(figures.quantileMs(0.99));
     this.#seconds += seconds;
     this.figures = this.figures.plus(figures);
   }

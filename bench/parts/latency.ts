@@ -2,6 +2,7 @@
 // request, beside Valkey.
 
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
+import { formatRange } from '../cluster/comparison-table.ts';
 import { fixed, table } from '../cluster/markdown.ts';
 import type { Trial } from '../cluster/measurement.ts';
 import type { System } from '../cluster/systems.ts';
@@ -19,7 +20,7 @@ import { COMMAND_DEFAULTS, selectCommands } from './commands.ts';
 
 const QUANTILES = [0.5, 0.99, 0.999];
 /** The duration of the lone requests to one node, as a share of a round. */
-const LONE_SHARE = 0.1;
+const LONE_SHARE = 0.2;
 
 export const latency: ClusterBenchmark = {
   name: 'latency',
@@ -30,8 +31,8 @@ export const latency: ClusterBenchmark = {
     rate: '1000',
     ...COMMAND_DEFAULTS,
     'warm-seconds': '12',
-    rounds: '2',
-    seconds: '4',
+    rounds: '9',
+    seconds: '2',
     valkey: 'auto',
   },
   async measure(run) {
@@ -46,14 +47,18 @@ export const latency: ClusterBenchmark = {
         commands.map((each) => run.createTrial(system, shortWorkload(each, ids), 1)),
       );
     }
-    const rows = [['work', 'system', 'p50', 'p99', 'p99.9', 'lone']];
+    const rows = [['work', 'system', 'p50', 'p99', 'p99.9', 'lone', 'range']];
     for (const command of commands) {
       const workload = shortWorkload(command, ids);
       const trials = systems.map((system) => createOpenTrial(run, system, workload));
-      for (const { system, figures } of await run.compare(command.label, trials)) {
+      const measurements = await run.compare(command.label, trials);
+      for (const [index, measurement] of measurements.entries()) {
+        const { system, figures } = measurement;
         const quantiles = QUANTILES.map((quantile) => fixed(figures.quantileMs(quantile), 1));
         const loneMs = await measureLoneMs(run, system, workload);
-        rows.push([command.label, system.name, ...quantiles, fixed(loneMs, 2)]);
+        const rival = index === 0 ? measurements[1] : undefined;
+        const range = rival === undefined ? '' : formatRange(measurement.p99RatiosTo(rival));
+        rows.push([command.label, system.name, ...quantiles, fixed(loneMs, 2), range]);
       }
     }
     return [`${fixed(perSecond)} requests a second, ${run.loadConditions}.`, '', ...table(rows, 2)];
