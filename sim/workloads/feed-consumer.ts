@@ -80,6 +80,7 @@ export class FeedConsumer {
       keyspace: `${database}`,
       hasValues,
       spools,
+      mayReadDocument: () => true,
     })) {
       for (const line of lines) received.push(JSON.parse(line));
     }

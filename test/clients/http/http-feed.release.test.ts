@@ -71,6 +71,20 @@ test('the change feed over HTTP', async (t) => {
     equal((await send('DELETE', '/v1/consumers/lister')).status, 200);
   });
 
+  await t.test('a document appears as deleted to a user without JSON.GET', async () => {
+    await redis.send('JSON.SET', 'doc', '$', '{"pin":1}');
+    await redis.send('ACL', 'SETUSER', 'indexer', 'on', '>secret', '+@read', '~doc');
+    const readKeys = async (values = true) => {
+      return (await read({ consumer: 'documents', values }, 'indexer')).lines.slice(1);
+    };
+    const document = { keyspace, key: 'doc', type: 'json' };
+    deepEqual(await readKeys(), [{ ...document, items: ['{"pin":1}'] }]);
+    await redis.send('ACL', 'SETUSER', 'indexer', '-@json');
+    deepEqual(await readKeys(), [{ keyspace, key: 'doc', deleted: true }]);
+    deepEqual(await readKeys(false), [document]);
+    equal((await send('DELETE', '/v1/consumers/documents')).status, 200);
+  });
+
   await t.test('the list, the status and the metrics show the lag', async () => {
     const { consumers } = (await (await send('GET', '/v1/consumers')).json()) as ConsumersResponse;
     const expected = { name: 'index', keyspace, user: 'default', retentionSeconds: 86_400 };

@@ -16,6 +16,8 @@ export interface LineOptions {
   readonly keyspace: string;
   readonly hasValues: boolean;
   readonly spools: SpoolSpace;
+  /** A JSON document that the user may not read appears as deleted. */
+  readonly mayReadDocument: (key: Buffer) => boolean;
 }
 
 /** Yields the lines in batches. Each batch must be consumed before the next. */
@@ -46,11 +48,12 @@ export async function* formatChanges(
 function* formatKey(
   { key, values }: Extract<FeedEvent, { kind: 'key' }>,
   pages: Pages,
-  { keyspace, hasValues }: LineOptions,
+  { keyspace, hasValues, mayReadDocument }: LineOptions,
 ): Generator<string> {
   const [newest] = values;
-  if (newest === undefined) yield formatLine({ keyspace, key: toJsonBytes(key), deleted: true });
-  else if (!hasValues) {
+  if (newest === undefined || (typeOfValue(newest) === 'json' && !mayReadDocument(key))) {
+    yield formatLine({ keyspace, key: toJsonBytes(key), deleted: true });
+  } else if (!hasValues) {
     // A key exists until its last sibling expires.
     const expiries = values.map(({ expiresAt }) => expiresAt);
     const expiresAt = expiries.includes(0) ? undefined : formatExpiry(Math.max(...expiries));

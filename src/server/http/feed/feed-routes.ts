@@ -13,8 +13,10 @@ import { accountOf, recordDenial } from '../route-rights.ts';
 import { formatChanges } from './change-lines.ts';
 
 const LINES_TYPE = 'application/x-ndjson';
-/** The feed shows what these commands show, one for each type. */
+/** The feed shows what these commands show. A consumer needs all of them. */
 const VALUE_COMMANDS = ['get', 'hgetall', 'lrange', 'smembers', 'zrange', 'xrange'];
+/** A consumer without this right still gets the values of the other types. */
+const DOCUMENT_COMMAND = 'json.get';
 const BODY_BYTES_MAX = 512 * 1024;
 const PREFIX_BYTES_MAX = 16 * 1024;
 /** Up to this size a page is complete before it is sent, so that a failure has a status. */
@@ -54,6 +56,11 @@ export const FEED_ROUTES = [
         throw recordDenial(request, view.resp.info.access, { account, reason: 'command', object });
       };
       let rights = authorize();
+      const mayRun = (command: string, key: Buffer) => {
+        // The user may have changed while the request was waiting.
+        if (rights !== account.rights) rights = authorize();
+        return !rights.denial({ command, keys: [{ key, reads: true, writes: false }], keyspaces });
+      };
       const events = node.feed.read({
         name: body.consumer,
         user: account.name,
@@ -64,18 +71,14 @@ export const FEED_ROUTES = [
         waitMs,
         prefix: parsePrefix(body.prefix ?? ''),
         hasValues,
-        mayRead(key) {
-          // The user may have changed while the request was waiting.
-          if (rights !== account.rights) rights = authorize();
-          const keys = [{ key, reads: true, writes: false }];
-          return commands.every((command) => !rights.denial({ command, keys, keyspaces }));
-        },
+        mayRead: (key) => commands.every((command) => mayRun(command, key)),
         isCancelled: () => request.socket.destroyed || view.stage() === 'stopping',
       });
       const batches = formatChanges(events, {
         keyspace: keyspace.name,
         hasValues,
         spools: view.resp.spools,
+        mayReadDocument: (key) => !hasValues || mayRun(DOCUMENT_COMMAND, key),
       });
       reply.raw.setTimeout(STALL_MS, () => reply.raw.destroy());
       // The response is over, so nobody could be told that its spool has failed to close.
