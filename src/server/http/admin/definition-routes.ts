@@ -19,14 +19,12 @@ import { exactObject, optional, text } from '../../api/schema.ts';
 import { changeReply } from '../../change-reply.ts';
 import { badRequest } from '../problem.ts';
 import { type Call, route, unparsedJson } from '../route.ts';
-import { listSavedIndexes, restoreIndex } from './index-definitions.ts';
+import { type DefinitionVerdict, listSavedIndexes, restoreIndex } from './index-definitions.ts';
 import { parseKeyspaceList } from './restore-routes.ts';
 import { changeSettings, currentSettings, runAsCaller } from './setting-routes.ts';
 
 /** Users, libraries and indexes take 256 KiB each, and JSON may need six characters per byte. */
 const BODY_BYTES_MAX = 6 * 1024 * 1024;
-
-type DefinitionVerdict = Omit<DefinitionOutcome, 'name'>;
 
 export const DEFINITION_ROUTES = [
   route('GET /v1/definitions', {

@@ -7,7 +7,7 @@ import { parseDefinition } from '../../../parts/search/definition.ts';
 import type { DefinitionOutcome, SavedIndex } from '../../api/maintenance.ts';
 import type { Call } from '../route.ts';
 
-type Verdict = Omit<DefinitionOutcome, 'name'>;
+export type DefinitionVerdict = Omit<DefinitionOutcome, 'name'>;
 
 export function listSavedIndexes({ view: { store } }: Call): SavedIndex[] {
   return (store.search?.definitions.known ?? []).flatMap(({ database, words }) => {
@@ -20,10 +20,10 @@ export function listSavedIndexes({ view: { store } }: Call): SavedIndex[] {
 export async function restoreIndex(
   { view: { store } }: Call,
   saved: SavedIndex,
-  onConflict: Verdict,
+  onConflict: DefinitionVerdict,
 ): Promise<DefinitionOutcome> {
   const { keyspace, words } = saved;
-  let verdict: Verdict = { result: 'refused', why: 'the node is starting' };
+  let verdict: DefinitionVerdict = { result: 'refused', why: 'the node is starting' };
   try {
     const { name } = parseDefinition(words.map((word) => Buffer.from(word, 'latin1')));
     const database = databaseOf(findKeyspace(store.keyspaces, keyspace));
