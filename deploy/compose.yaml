@@ -15,8 +15,7 @@
 #   docker compose -f deploy/compose.yaml exec n1 kvorum safe-to-stop n1 --wait
 #   docker compose -f deploy/compose.yaml up --build --wait n1
 #
-# Sentinel clients inside this network use the sentinels n3:10001, n2:10001 and n1:10001. With
-# volumes of release 0.1.0, first set KVORUM_SENTINEL_PORT and KVORUM_REPLICA_PORT to "on".
+# Sentinel clients inside this network use the sentinels n3:10001, n2:10001 and n1:10001.
 #
 # For three machines, copy the same secret files to each machine, and put the host names of the
 # machines into KVORUM_CLUSTER. Set the ports of every service to 7001:7001, 8001:8001 and

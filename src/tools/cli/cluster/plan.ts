@@ -42,7 +42,7 @@ Examples:
   Keyspace jobs would not use n5, because it is not partitioned
   $ kvorum plan --add n5 --replace n3        n5 gets the slots of n3, which is dead or leaves
   $ kvorum plan --gather jobs        what kvorum keyspace gather would move
-  $ kvorum plan --copysets           few replica groups, for a cluster that grew under 0.2.0
+  $ kvorum plan --copysets           few replica groups, for a cluster with scattered slots
   $ kvorum plan --cancel
   the slot migration is being reverted: kvorum status shows the progress
 
