@@ -127,8 +127,11 @@ export class Cluster {
       .map(({ put }) => put);
   }
 
-  #isOnMajority({ object }: Put): boolean {
-    return this.replicas.filter(({ copy }) => subsumes(copy, object)).length >= 2;
+  #isOnMajority({ object, outrankingPeers = [] }: Put): boolean {
+    const storing = this.replicas.filter((node) => {
+      return subsumes(node.copy, object) && !outrankingPeers.includes(node);
+    });
+    return storing.length >= 2;
   }
 }
 

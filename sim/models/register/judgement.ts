@@ -19,7 +19,7 @@ export const EXCEPTIONS = {
   'missed acceptance': "A racing `SET` can take effect twice if a primary's answer is lost",
   /**
    * A put times out, and a command that writes nothing takes its value, and replies before any peer
-   * has stored it. That reply must follow from the put, and the rest must be linearizable.
+   * has accepted it. That reply must follow from the put, and the rest must be linearizable.
    */
   'abandoned put': 'One read can see a `SET` and the next miss it, if it is `INDETERMINATE`',
 } as const;

@@ -20,6 +20,8 @@ export interface Put {
   /** The result of the last attempt. */
   object: StoredObject;
   state: 'tentative' | 'settled' | 'abandoned';
+  /** The peers that have outranked the last attempt on its arrival, and so lack its value. */
+  readonly outrankingPeers?: readonly ModelNode[];
 }
 
 /** What the paths of reads and writes need to know of leases (lease.ts). */

@@ -24,6 +24,7 @@ interface Attempt {
   readonly verdicts: Verdict[];
   /** Whether a peer has accepted the attempt, which the coordinator may never learn. */
   isAcceptedAnywhere: boolean;
+  readonly outrankingPeers: ModelNode[];
   isOverdue: boolean;
   /** The peers whose verdicts have arrived. */
   readonly responders: ModelNode[];
@@ -55,6 +56,10 @@ export class ModelPut implements Put {
   get hasMissedAcceptance(): boolean {
     const [first, second] = this.attempts;
     return second !== undefined && first!.isOverdue && first!.isAcceptedAnywhere;
+  }
+
+  get outrankingPeers(): readonly ModelNode[] {
+    return this.attempts.at(-1)?.outrankingPeers ?? [];
   }
 
   /** Returns undefined if the outcome is unknown. */
@@ -102,6 +107,7 @@ export class ModelPut implements Put {
       name,
       verdicts: [],
       isAcceptedAnywhere: false,
+      outrankingPeers: [],
       isOverdue: false,
       responders: [],
       hasPassedHolder: () => true,
@@ -136,7 +142,8 @@ export class ModelPut implements Put {
     yield* waitForMarks(peer);
     peer.store(object, this.#node.index);
     const verdict = judgePut(object, peer.copy);
-    attempt.isAcceptedAnywhere ||= verdict === ACCEPTED;
+    if (verdict === ACCEPTED) attempt.isAcceptedAnywhere = true;
+    else attempt.outrankingPeers.push(peer);
     yield* send([peer, this.#node], `a verdict on ${attempt.name}`, 'verdict');
     attempt.verdicts.push(verdict);
     attempt.responders.push(peer);

@@ -13,6 +13,8 @@ const SEEDS = seedsFrom(1, isThorough ? 10_000 : 2_000);
 const LEASE_SEEDS = seedsFrom(1, isThorough ? 20_000 : 1_000);
 /** A node whose clock has stepped back by an hour races an increment. */
 const SLOW_CLOCK_SEED = 5_893;
+/** A read takes an abandoned put, which the only peer that it has reached has outranked. */
+const OUTRANKED_PUT_SEED = 20_916;
 /** Each canary is detected within far fewer seeds. */
 const CANARY_SEEDS_MAX = 10_000;
 const HEALTHY: SearchOptions = { hasFaults: false, exceptions: [] };
@@ -75,6 +77,11 @@ test('with lost messages, timeouts and a crash, every schedule is judged and pas
     counts[kind] = (counts[kind] ?? 0) + 1;
   }
   t.diagnostic(`${SEEDS.length} schedules, none skipped: ${JSON.stringify(counts)}`);
+});
+
+test('a put stays abandoned if it has only reached a peer that outranks it', () => {
+  const { scenario } = searchRandomly(OUTRANKED_PUT_SEED, { ...FAULTY, hasLeases: true });
+  equal(classify(scenario.observe()), 'abandoned put');
 });
 
 for (const exception of ALL_EXCEPTIONS) {
