@@ -13,6 +13,8 @@ const KEY_PREFIX = /@(?!function|library)/g;
 const LONG_ELEMENT_BYTES_MAX = 100_000;
 /** The quick form derives cases only for these commands, which stand for the different paths. */
 const QUICK_COMMANDS = ['mset', 'incr', 'sunionstore', 'brpop'];
+/** These commands refuse a field that is named twice. */
+const SCHEMA_COMMANDS = ['ft.create', 'ft.alter'];
 
 /** Returns the written cases, followed by the derived cases. */
 export function listCases(form: Form): SweepCase[] {
@@ -53,7 +55,9 @@ function deriveVariants(original: SweepCase): SweepCase[] {
   if (dimension === 'keys')
     derived.push(rewrite(original, (text) => text.replace(KEY_PREFIX, '$tag@')));
   if (!isDataCase(original)) return derived;
-  if (dimension === 'keys' || dimension === 'arguments') derived.push(repeatArgument(original));
+  const hasList = dimension === 'keys' || dimension === 'arguments';
+  if (hasList && !SCHEMA_COMMANDS.includes(findCommandName(original)))
+    derived.push(repeatArgument(original));
   if (dimension === 'commands') derived.push(inTransaction(original), ...inScript(original));
   return derived;
 }
