@@ -13,8 +13,6 @@ const KEY_PREFIX = /@(?!function|library)/g;
 const LONG_ELEMENT_BYTES_MAX = 100_000;
 /** The quick form derives cases only for these commands, which stand for the different paths. */
 const QUICK_COMMANDS = ['mset', 'incr', 'sunionstore', 'brpop'];
-/** These commands refuse a field that is named twice. */
-const SCHEMA_COMMANDS = ['ft.create', 'ft.alter'];
 
 /** Returns the written cases, followed by the derived cases. */
 export function listCases(form: Form): SweepCase[] {
@@ -55,9 +53,7 @@ function deriveVariants(original: SweepCase): SweepCase[] {
   if (dimension === 'keys')
     derived.push(rewrite(original, (text) => text.replace(KEY_PREFIX, '$tag@')));
   if (!isDataCase(original)) return derived;
-  const hasList = dimension === 'keys' || dimension === 'arguments';
-  if (hasList && !SCHEMA_COMMANDS.includes(findCommandName(original)))
-    derived.push(repeatArgument(original));
+  if (dimension === 'keys' || dimension === 'arguments') derived.push(repeatArgument(original));
   if (dimension === 'commands') derived.push(inTransaction(original), ...inScript(original));
   return derived;
 }
@@ -88,7 +84,14 @@ function isDataCase({ measured, preparation }: SweepCase): boolean {
     const isData = command.categories.some((each) => each === '@read' || each === '@write');
     return isData && action.template.includes('@') && command.docs.group !== 'kvorum';
   };
-  return measured.length === 1 && [...preparation, ...measured].every(isDataAction);
+  if (measured.length !== 1 || changesIndex(measured[0] as Action)) return false;
+  return [...preparation, ...measured].every(isDataAction);
+}
+
+/** Such a command costs as much as all definitions, and refuses a field that is named twice. */
+function changesIndex(action: Action): boolean {
+  const command = findCommandOf(action);
+  return command?.docs.group === 'search' && command.categories.includes('@write');
 }
 
 function rewrite(original: SweepCase, change: (text: string) => string): SweepCase {
@@ -143,7 +146,8 @@ function inTransaction(pipeline: SweepCase): SweepCase {
 
 function inScript(pipeline: SweepCase): SweepCase[] {
   const [action] = pipeline.measured as [Action];
-  if (findCommandOf(action)?.flags.includes('noscript')) return [];
+  const command = findCommandOf(action);
+  if (command?.flags.includes('noscript') || command?.docs.group === 'search') return [];
   const words = action.template.split(' ');
   const call = `redis.call(unpack(ARGV, (i - 1) * ${words.length} + 1, i * ${words.length}))`;
   const script = `local r = { } for i = 1, $n do r[i] = ${call} end return r`;

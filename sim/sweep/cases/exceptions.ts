@@ -7,6 +7,7 @@ import { LIBRARIES, LIBRARY } from './transactions.ts';
 
 const STRING = 'SET @k $bytes';
 const HASH = 'HSET @k {%# v}';
+const INDEXES = 'each FT.CREATE @index# PREFIX 1 @doc# SCHEMA text TEXT';
 
 export const EXCEPTIONS: readonly SweepCase[] = [
   // SET needs no leader, so it stores one object. The new key may have other replicas.
@@ -22,12 +23,15 @@ export const EXCEPTIONS: readonly SweepCase[] = [
   ...linear('patterns', 'other PSUBSCRIBE {@c#_*} | PUBSUB NUMPAT => $n'),
   // These commands add up figures of all connections.
   ...linear('clients', 'clients PING | INFO => …', 'clients PING | MEMORY STATS => …'),
-  // Users and function libraries are part of the topology, which the cluster decides whole.
+  // Users, function libraries and indexes are part of the topology, which the cluster decides whole.
   ...linear(
     'definitions',
     `${USERS} | ACL SETUSER @u on => OK`,
     `${LIBRARIES} | ${LIBRARY} => @library`,
     `${LIBRARIES} | FUNCTION DELETE @library1 => OK`,
     `${LIBRARIES} | FUNCTION STATS => $n`,
+    `${INDEXES} | FT.CREATE @index PREFIX 1 @doc SCHEMA text TEXT => OK`,
+    `${INDEXES} | FT.ALTER @index1 SCHEMA ADD tag TAG => OK`,
+    `${INDEXES} | FT.DROPINDEX @index1 => OK`,
   ),
 ];
