@@ -26,6 +26,8 @@ const NOISE = 0.03;
 const SAMPLE_NODES = 48;
 /** In quicker succession, the repetitions would earn the smaller cluster read leases. */
 const READ_PAUSE_MS = 400;
+/** Within this time, a node exchanges new settings with each member once. */
+const SETTINGS_EXCHANGE_MS = 1_500;
 
 const set = (key: string) => ['SET', key, 'value'];
 const COMMANDS = [set, (key: string) => ['GET', key], (key: string) => ['INCR', key]];
@@ -48,8 +50,7 @@ class GrowingCluster extends CostScenario {
       ok(await world.settle(cluster.join(`n${cluster.names.length + 1}`)));
     }
     await this.untilAtRest();
-    // The new nodes exchange their settings with each member once.
-    await world.runFor(1_500);
+    await world.runFor(SETTINGS_EXCHANGE_MS);
     for (let number = 0; number < size * KEYS_PER_NODE; number++) {
       this.primaries.set(`k${number}`, cluster.holders(`0/k${number}`));
     }
@@ -86,17 +87,22 @@ class GrowingCluster extends CostScenario {
 
   /** In each measurement, one client of n1 gets a message for every request. */
   async measureListeners(): Promise<void> {
-    await this.send('n1', 'CONFIG', 'SET', 'notify-keyspace-events', 'E$');
+    await this.#setEventClasses('E$');
     const subscriber = await this.connect('n1', 'SUBSCRIBE news __keyevent@0__:set');
     const events = await this.#measure('SET with events', set, 1);
     const messages = await this.#measure('PUBLISH', (key) => ['PUBLISH', 'news', key], 1);
     equal(subscriber.pushes.length, events + messages);
     subscriber.close();
-    await this.send('n1', 'CONFIG', 'SET', 'notify-keyspace-events', '');
+    await this.#setEventClasses('');
     const cache = await this.connect('n1', 'HELLO 3', 'CLIENT TRACKING ON BCAST');
     const writes = await this.#measure('SET with tracking', set, 1);
     equal(new Set(cache.pushes.flatMap(([, keys]) => keys)).size, writes);
     cache.close();
+  }
+
+  async #setEventClasses(classes: string): Promise<void> {
+    await this.send('n1', 'CONFIG', 'SET', 'notify-keyspace-events', classes);
+    await this.world.runFor(SETTINGS_EXCHANGE_MS);
   }
 
   /** Returns the number of requests, with those that elect the leaders and acquire the leases. */
