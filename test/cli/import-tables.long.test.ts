@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, beforeEach, test } from 'node:test';
 import { BatchWriter } from '../../src/cluster/keyspace/load/load-batch.ts';
+import type { LoadResponse } from '../../src/server/api/loads.ts';
 import { connect } from '../../src/tools/client/kvorum-client.ts';
 import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { BulkKeys } from '../support/clients/bulk-keys.ts';
@@ -140,6 +141,15 @@ async function assertEqualReplicas(): Promise<void> {
   }
 }
 
+/** A linearizable keyspace refuses loads until the deletes of the previous test are purged. */
+async function untilLocksAcceptLoads(): Promise<void> {
+  const url = `${first.httpUrl}/v1/keyspaces/locks/loads`;
+  const { time } = await until('the keyspace "locks" accepts a load', async () => {
+    return ((await (await fetch(url, { method: 'POST' })).json()) as LoadResponse).load;
+  });
+  equal((await fetch(`${url}/${time}`, { method: 'DELETE' })).status, 200);
+}
+
 for (const seed of seedsFrom(1, 1)) {
   test(`tables and commands give the same keys and reports, seed ${seed}`, async (t) => {
     const lines = NAMES.flatMap((keyspace, at) => {
@@ -153,6 +163,7 @@ for (const seed of seedsFrom(1, 1)) {
     await feed.follow();
     await kvorum('backup', path(`backup-${seed}`));
 
+    await untilLocksAcceptLoads();
     const tables = await runImport(path('random.jsonl'));
     equal(tables.stderr, '');
     const overLimit = tables.told.report.filter((line) => line.includes('-max of its keyspace'));

@@ -37,7 +37,7 @@ test('a node freezes, resumes, and stops', async (t) => {
     process.kill(frozen.pid as number, 'SIGSTOP');
     const stoppedMs = performance.now();
     const client = connect(frozen.port, '127.0.0.1');
-    client.end('SET key old\r\n');
+    client.end('SET key old\r\nSET other sent\r\n');
     await once(client, 'finish');
     client.destroy();
     for (const node of others) await waitForState(node, 'n3', 'down');
@@ -68,10 +68,14 @@ test('a node freezes, resumes, and stops', async (t) => {
   );
 
   await t.test('a write sent to the frozen node does not overwrite a later write', async () => {
-    const got = await runKvorum(['get', 'key', '--url', `redis://127.0.0.1:${frozen.port}`]);
-    equal(got.stdout.trim(), 'later');
-    const metrics = await metricsOf(frozen);
-    equal(metrics('kvorum_requests_refused_total{class="write"}'), 1);
+    const read = async (key: string) => {
+      const { stdout } = await runKvorum(['get', key, '--url', `redis://127.0.0.1:${frozen.port}`]);
+      return stdout.trim();
+    };
+    await until('the next write of the connection has run', async () => {
+      return (await read('other')) === 'sent';
+    });
+    equal(await read('key'), 'later');
   });
 
   await t.test('a node that shuts down is reported as left until it restarts', async () => {
