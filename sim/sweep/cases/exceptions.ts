@@ -23,7 +23,7 @@ export const EXCEPTIONS: readonly SweepCase[] = [
   ...linear('patterns', 'other PSUBSCRIBE {@c#_*} | PUBSUB NUMPAT => $n'),
   // These commands add up figures of all connections.
   ...linear('clients', 'clients PING | INFO => …', 'clients PING | MEMORY STATS => …'),
-  // Users, function libraries and indexes are part of the topology, which the cluster decides whole.
+  // Users, function libraries and indexes are part of the topology, which is decided as a whole.
   ...linear(
     'definitions',
     `${USERS} | ACL SETUSER @u on => OK`,
