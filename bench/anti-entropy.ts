@@ -191,7 +191,8 @@ function write(side: Side, n: number, counter: number): MaybePromise<MergeResult
   const at = keyAt(n);
   const dot = { actor: actorOf(9, 1), counter: n * 16 + counter };
   const sibling = { dot, time: counter, expiresAt: 0, isTombstone: false, value: VALUE };
-  return side.replica.merge(KEYSPACE, at, encodeObject({ context: [dot], siblings: [sibling] }));
+  const object = encodeObject({ context: [dot], siblings: [sibling] });
+  return side.replica.merge(KEYSPACE, at, object, { source: 'other-nodes' });
 }
 
 function keyAt(n: number): KeyAt {

@@ -26,6 +26,7 @@ import { keyCount } from './cluster/key-count.ts';
 import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
 import { USAGE as COST_USAGE, run as cost } from './cost/cost.ts';
+import { distance } from './distance/distance.ts';
 import { run as engine } from './engine/engine.ts';
 import { run as feed } from './feed.ts';
 import { run as filters } from './filters.ts';
@@ -58,7 +59,7 @@ interface Benchmark {
 }
 
 const STANDARD = withSections(PARTS);
-const SEPARATE = withSections([everyday, rollingRestart, transfer, loading]);
+const SEPARATE = withSections([everyday, rollingRestart, transfer, loading, distance]);
 
 const ON_CLUSTER = [
   keyCount,

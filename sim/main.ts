@@ -15,11 +15,13 @@
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
-//   npm run sim -- --serial --spread    transactions across groups, on six nodes; also with --trees
+//   npm run sim -- --serial --spread    transactions across groups; also --trees, --feed, --search
 //   npm run sim -- --leases             most reads go to one node; with --moves and --spread too
 //   npm run sim -- --slow               computation takes time; with all of the above but --short
 //   npm run sim -- --routine            only routine events, which no client may notice
 //   npm run sim -- --routine --events join,pause
+//   npm run sim -- --data-centers       links flap, and data centers are away or lost for good
+//   npm run sim -- --data-centers --layout 2+2+1 --events cut,loss
 //   npm run sim -- --raft               random schedules of the Raft model, on one core
 //   npm run sim -- --mutants            puts each known bug into the code; a test must notice it.
 //                                       If none does, it looks for a seed that shows the bug
@@ -63,6 +65,8 @@ interface Options {
   readonly spread?: boolean;
   readonly slow?: boolean;
   readonly routine?: boolean;
+  readonly dataCenters?: boolean;
+  readonly layout?: string;
   readonly events?: string;
   readonly log?: boolean;
   readonly raft?: boolean;
@@ -98,7 +102,7 @@ const program = new Command('sim')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--replica-reads', 'with --serial: check the reads of collections without the leader')
   .option('--leases', 'most reads go to one node: check what it answers alone')
-  .option('--spread', 'with --serial or --trees: six nodes, and transactions across their groups')
+  .option('--spread', 'with --serial, --trees, --feed or --search: transactions across groups')
   .addOption(
     new Option('--slow', 'slow processors: time limits strike in the middle of work').conflicts([
       'short',
@@ -106,8 +110,10 @@ const program = new Command('sim')
     ]),
   )
   .option('--routine', 'no faults, but restarts, joins and the like, which no client may notice')
-  .option('--events <names>', 'with --routine: these events, separated by commas, in this order')
-  .option('--log', 'with --routine and --seed: print the log lines of the nodes')
+  .option('--data-centers', 'links flap, and data centers are away or lost for good')
+  .option('--layout <copies>', 'with --data-centers: such as 2+2+1, or 2/3+1 for 2 on 3 nodes')
+  .option('--events <names>', 'with --routine or --data-centers: these events, separated by commas')
+  .option('--log', 'with --routine or --data-centers: print the log lines of the nodes')
   .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
@@ -150,6 +156,7 @@ const order: WorkerRequest = {
 };
 if (options.raft) runRaftModel();
 else if (options.routine) await runRoutineSeeds();
+else if (options.dataCenters) await runDataCenterSeeds();
 else if (options.mutants) await runMutants(MUTANTS);
 else if (options.refresh) await runMutants(MUTANTS.filter(needsRefresh));
 else if (options.seed !== undefined) await runOne(Number(options.seed));
@@ -186,6 +193,13 @@ async function runRoutineSeeds(): Promise<void> {
   const nodes = options.nodes === undefined ? undefined : Number(options.nodes);
   const choices = { nodes, events: options.events?.split(','), printsLog: options.log };
   process.exitCode = await runRoutineCommand({ first, count: seeds }, choices);
+}
+
+async function runDataCenterSeeds(): Promise<void> {
+  const { runDataCenterCommand } = await import('./data-centers/data-center-command.ts');
+  const { events, layout, log } = options;
+  const choices = { layout, events: events?.split(','), printsLog: log };
+  process.exitCode = await runDataCenterCommand({ first, count: seeds }, choices);
 }
 
 function runRaftModel(): void {

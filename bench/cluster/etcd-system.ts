@@ -1,4 +1,4 @@
-// Runs three members of etcd for a benchmark, and calls them over gRPC (Protocol Buffers over
+// Runs members of etcd for a benchmark, and calls them over gRPC (Protocol Buffers over
 // HTTP/2), as etcd's own clients do. The few messages needed are encoded by hand.
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
@@ -17,6 +17,22 @@ const MEMBERS = 3;
 const READY_MS_MAX = 60_000;
 const POLL_MS = 200;
 
+interface EtcdSetup {
+  readonly members?: number;
+  /** The host at which the members reach each other, if relays stand in front of them. */
+  readonly peerHost?: string;
+  /** Opens these relays. */
+  beforeStart?(peerPorts: readonly number[]): Promise<void>;
+}
+
+export function requireEtcd(): void {
+  if (isAvailable('etcd')) return;
+  throw new UsageError(
+    'etcd was not found. Install it (`bash .ci/install`, or the conda-forge package etcd) ' +
+      'and put etcd on PATH or its path into TEST_TOOL_ETCD.',
+  );
+}
+
 export class EtcdSystem extends System {
   readonly name: string;
   readonly waitsForReplica = false;
@@ -25,17 +41,15 @@ export class EtcdSystem extends System {
   readonly #members: ChildProcess[] = [];
 
   /** Resolves when the cluster accepts writes. */
-  static async start(): Promise<EtcdSystem> {
-    if (!isAvailable('etcd')) {
-      throw new UsageError(
-        'etcd was not found. Install it (`bash .ci/install`, or the conda-forge package etcd) ' +
-          'and put etcd on PATH or its path into TEST_TOOL_ETCD.',
-      );
-    }
-    const first = await freePorts(MEMBERS);
-    const cluster = new EtcdSystem(first, await mkdtemp(join(tmpdir(), 'etcd-bench-')));
+  static async start(setup: EtcdSetup = {}): Promise<EtcdSystem> {
+    requireEtcd();
+    const { members = MEMBERS, peerHost = '127.0.0.1' } = setup;
+    const first = await freePorts(members);
+    const ports = Array.from({ length: members }, (_, i) => first + i);
+    const cluster = new EtcdSystem(ports, await mkdtemp(join(tmpdir(), 'etcd-bench-')));
     try {
-      cluster.#spawn();
+      await setup.beforeStart?.(ports.map((port) => port + PEER_OFFSET));
+      cluster.#spawn(peerHost);
       await cluster.#untilReady();
     } catch (error) {
       await cluster.stop();
@@ -44,11 +58,11 @@ export class EtcdSystem extends System {
     return cluster;
   }
 
-  private constructor(first: number, directory: string) {
+  private constructor(ports: readonly number[], directory: string) {
     super();
     const { stdout } = spawnSync(toolPath('etcd'), ['--version'], { encoding: 'utf8' });
     this.name = `etcd ${/Version: (\S+)/.exec(stdout)?.[1]}`;
-    this.ports = Array.from({ length: MEMBERS }, (_, i) => first + i);
+    this.ports = ports;
     this.#directory = directory;
   }
 
@@ -77,8 +91,8 @@ export class EtcdSystem extends System {
     await rm(this.#directory, { recursive: true, force: true });
   }
 
-  #spawn(): void {
-    const peerUrl = (port: number) => `http://127.0.0.1:${port + PEER_OFFSET}`;
+  #spawn(peerHost: string): void {
+    const peerUrl = (port: number, host = peerHost) => `http://${host}:${port + PEER_OFFSET}`;
     const members = this.ports.map((port) => `m${port}=${peerUrl(port)}`).join(',');
     for (const port of this.ports) {
       const client = `http://127.0.0.1:${port}`;
@@ -87,7 +101,7 @@ export class EtcdSystem extends System {
         'data-dir': join(this.#directory, `m${port}`),
         'listen-client-urls': client,
         'advertise-client-urls': client,
-        'listen-peer-urls': peerUrl(port),
+        'listen-peer-urls': peerUrl(port, '127.0.0.1'),
         'initial-advertise-peer-urls': peerUrl(port),
         'initial-cluster': members,
         logger: 'zap',
@@ -137,9 +151,14 @@ export class EtcdClient {
     return this.#call('Put', Buffer.concat([bytesField(1, key), bytesField(2, value)]));
   }
 
-  /** Protobuf field numbers: RangeRequest.key = 1, RangeResponse.kvs = 2, KeyValue.value = 5. */
-  async get(key: string): Promise<string | undefined> {
-    const found = findBytes(await this.#call('Range', bytesField(1, key)), 2);
+  /**
+   * A serializable read asks no other member. Protobuf field numbers: RangeRequest.key = 1,
+   * RangeRequest.serializable = 7, RangeResponse.kvs = 2, KeyValue.value = 5.
+   */
+  async get(key: string, { isSerializable = false } = {}): Promise<string | undefined> {
+    const keyField = bytesField(1, key);
+    const request = isSerializable ? Buffer.concat([keyField, numberField(7, 1)]) : keyField;
+    const found = findBytes(await this.#call('Range', request), 2);
     return found === undefined ? undefined : findBytes(found, 5)?.toString();
   }
 
@@ -171,7 +190,17 @@ export class EtcdClient {
   async isLeader(): Promise<boolean> {
     const status = await this.#call('Status', Buffer.alloc(0), 'Maintenance');
     const header = findBytes(status, 1);
-    return header !== undefined && findNumber(header, 2) === findNumber(status, 4);
+    return header !== undefined && findField(header, 2) === findField(status, 4);
+  }
+
+  /**
+   * Makes this member, which must lead, hand over to the member of `target`. Protobuf field number:
+   * MoveLeaderRequest.targetID = 1.
+   */
+  async moveLeaderTo(target: EtcdClient): Promise<void> {
+    const header = findBytes(await target.#call('Status', Buffer.alloc(0), 'Maintenance'), 1);
+    const id = findField(header as Buffer, 2) as bigint;
+    await this.#call('MoveLeader', numberField(1, id), 'Maintenance');
   }
 
   async close(): Promise<void> {
@@ -210,50 +239,56 @@ const PREFIX_BYTES = 5;
 const VARINT = 0;
 const BYTES = 2;
 
-/** Encodes a length-delimited field of fewer than 128 bytes. */
 function bytesField(number: number, content: string | Buffer): Buffer {
   const bytes = Buffer.from(content as string);
-  return Buffer.concat([Buffer.from([(number << 3) | BYTES, bytes.length]), bytes]);
+  return Buffer.concat([
+    Buffer.from([(number << 3) | BYTES, ...encodeVarint(bytes.length)]),
+    bytes,
+  ]);
 }
 
-function numberField(number: number, value: number): Buffer {
-  const bytes = [(number << 3) | VARINT];
-  let remaining = value;
-  for (; remaining > 127; remaining = Math.floor(remaining / 128))
-    bytes.push((remaining % 128) | 128);
-  return Buffer.from([...bytes, remaining]);
+function numberField(number: number, value: number | bigint): Buffer {
+  return Buffer.from([(number << 3) | VARINT, ...encodeVarint(value)]);
+}
+
+function encodeVarint(value: number | bigint): number[] {
+  const bytes: number[] = [];
+  let remaining = BigInt(value);
+  for (; remaining > 127n; remaining >>= 7n) bytes.push(Number(remaining & 127n) | 128);
+  return [...bytes, Number(remaining)];
 }
 
 /** Returns the first length-delimited field with this field number. */
 function findBytes(message: Buffer, number: number): Buffer | undefined {
   const found = findField(message, number);
-  return typeof found === 'number' ? undefined : found;
+  return typeof found === 'bigint' ? undefined : found;
 }
 
 /** Returns the first varint field with this field number, or 0, which the encoding omits. */
 function findNumber(message: Buffer, number: number): number {
   const found = findField(message, number);
-  return typeof found === 'number' ? found : 0;
+  return typeof found === 'bigint' ? Number(found) : 0;
 }
 
-function findField(message: Buffer, number: number): Buffer | number | undefined {
+/** A varint is a bigint, because the id of a member has 64 bits. */
+function findField(message: Buffer, number: number): Buffer | bigint | undefined {
   let at = 0;
   const varint = () => {
-    let value = 0;
-    for (let factor = 1; ; factor *= 128) {
+    let value = 0n;
+    for (let shift = 0n; ; shift += 7n) {
       const byte = message[at++] as number;
-      value += (byte % 128) * factor;
+      value |= BigInt(byte & 127) << shift;
       if (byte < 128) return value;
     }
   };
   while (at < message.length) {
-    const tag = varint();
+    const tag = Number(varint());
     if ((tag & 7) === VARINT) {
       const value = varint();
       if (tag >> 3 === number) return value;
       continue;
     }
-    const length = varint();
+    const length = Number(varint());
     if (tag >> 3 === number) return message.subarray(at, at + length);
     at += length;
   }

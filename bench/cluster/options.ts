@@ -6,9 +6,11 @@ import { byteSize } from '../../src/tools/config/node-setting.ts';
 import { UsageError } from '../usage-error.ts';
 
 const DESCRIPTIONS = {
-  only: 'the workloads to run',
+  only: 'the workloads or systems to run',
   systems: 'Kvorum clusters by their number of nodes, valkey, kvrocks, or another kvorum.js',
   nodes: 'the number of nodes',
+  layouts: 'the numbers of servers in the data centers, one layout for each measurement',
+  'round-trip-ms': 'the round trip between data centers',
   processes: 'the number of processes that is compared with one process',
   keys: 'the number of keys',
   'more-keys': 'the number of keys in the second measurement',

@@ -15,8 +15,9 @@ import { beginRejoin, finishRejoin, type Rejoin } from '../../src/cluster/node/i
 import type { Node } from '../../src/cluster/node/node.ts';
 import type { NodeOptions } from '../../src/cluster/node/node-options.ts';
 import { startNode } from '../../src/cluster/node/start-node.ts';
+import { withAdmittedMember } from '../../src/cluster/topology/data-centers/standby-members.ts';
 import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
-import { withJoinedMember, withReplacedMember } from '../../src/cluster/topology/steps.ts';
+import { withReplacedMember } from '../../src/cluster/topology/steps.ts';
 import {
   type Addresses,
   type AgreedTopology,
@@ -106,6 +107,7 @@ export interface ClusterOptions {
   /** Data center of each node, in the order of names; by default all nodes are in one. */
   readonly dataCenters?: readonly string[];
   readonly hintLimits?: HintLimits;
+  readonly gossip?: NodeOptions['gossip'];
   /** Returns the conditions of the process around a node; none by default. */
   readonly listProcessConditions?: (name: string) => readonly OwnCondition[];
   /** Enables autoscaling of the number of nodes with the traffic. */
@@ -123,6 +125,8 @@ export interface ClusterOptions {
   readonly onStart?: (node: Node, name: string, host: Host) => Promise<void>;
   /** Called whenever a node learns the list of users that the cluster has decided. */
   readonly onUsers?: (users: readonly UserRecord[], name: string) => void;
+  /** Called for a node that may not run. Its real process would end. */
+  readonly onRefused?: (name: string) => void;
   /** Called for each node that stops or crashes. */
   readonly onEnd?: (node: Node, name: string) => void;
 }
@@ -154,6 +158,7 @@ export class SimCluster {
     this.#antiEntropyMs = options.antiEntropyMs ?? ANTI_ENTROPY_MS;
     this.names = Array.from({ length: size }, (_, index) => `n${index + 1}`);
     const members = this.names.map((name, index) => member(name, options.dataCenters?.[index]));
+    for (const { name, dataCenter } of members) world.network.geography.place(name, dataCenter);
     const keyspaces = options.keyspaces ?? KEYSPACES;
     this.release = options.release ?? OWN_RELEASE;
     const stated = { clusterId: CLUSTER_ID, epoch: 1, members, keyspaces, release: this.release };
@@ -266,11 +271,13 @@ export class SimCluster {
     viaNode = this.running()[0],
   ): Promise<boolean> {
     const newcomer = member(name, dataCenter);
+    this.#world.network.geography.place(name, newcomer.dataCenter);
     const outcome = await this.change((known) => {
+      const rules = { release: this.release, topology: viaNode?.topology ?? this.#topology };
       const old = known.members.find((each) => each.name === replaces);
       const isLeft = old === undefined || !isPresent(old);
       return isLeft
-        ? withJoinedMember(known, newcomer)
+        ? withAdmittedMember(known, newcomer, rules)
         : withReplacedMember(known, newcomer, { id: old.id, to: 'leaving' });
     }, viaNode);
     // An earlier join request for the same member may also have been decided and may have started
@@ -300,7 +307,8 @@ export class SimCluster {
       topology: keyspaces
         ? this.#placedWith(keyspaces)
         : (this.#joined.get(name) ?? this.#topology),
-      self: nodeId(name),
+      // The successor of a lost member has its name, but another id.
+      self: this.#joined.get(name)?.members.find((each) => each.name === name)?.id ?? nodeId(name),
       release: this.release,
       requestMs: this.#options.requestMs ?? REQUEST_MS,
       antiEntropyMs: this.#antiEntropyMs,
@@ -311,6 +319,7 @@ export class SimCluster {
       purgePauseMs: this.#options.purgePauseMs ?? PURGE_PAUSE_MS,
       expiryGraceMs: this.#options.expiryGraceMs ?? EXPIRY_GRACE_MS,
       hintLimits: this.#options.hintLimits,
+      gossip: this.#options.gossip,
       scaling: this.#options.scaling,
       balancesLeaders: this.#options.balancesLeaders ?? false,
       relieveAfterMs: this.#options.relieveAfterMs,
@@ -318,6 +327,7 @@ export class SimCluster {
       addresses: this.#options.addresses?.[name],
       listProcessConditions: () => this.#options.listProcessConditions?.(name) ?? [],
       onUsers: (users: readonly UserRecord[]) => this.#options.onUsers?.(users, name),
+      onRefused: () => this.#options.onRefused?.(name),
       onRejoin: (rejoin: Rejoin) => void this.#rejoin(name, host, rejoin),
     };
     try {

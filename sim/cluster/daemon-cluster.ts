@@ -130,7 +130,10 @@ export class DaemonCluster extends RedisCluster {
       return { ...common, contacts: { listed: [], seeds }, ...(isNew && { clusterUuid }) };
     }
     const { clusterId, configured: keyspaces, epoch, release } = options.topology;
-    const members = this.founders.map((each) => ({ ...member(each), ...addressesOf(each) }));
+    const members = this.founders.map((each) => {
+      const { dataCenter } = options.topology.members.find((known) => known.name === each) ?? {};
+      return { ...member(each, dataCenter), ...addressesOf(each) };
+    });
     const topology = new PlacedTopology({ clusterId, epoch, members, keyspaces, release });
     const listed = members.filter((each) => each.name !== name);
     return { ...common, topology, contacts: { listed, seeds: [] } };

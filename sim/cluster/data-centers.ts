@@ -1,5 +1,10 @@
 // A cluster that spans several data centers with slow links between them. Tests use it to count the
 // requests that cross the links and to take a data center down.
+//
+//   const sim = new RedisDataCenters(7, { link: { delayMs: 50, bytesPerSecond: 1e6 } });
+//   await sim.start();
+//   await sim.send('n1', 'HSET', 'h', 'f', 'v');      1
+//   sim.link('east', 'west').bytesCrossed
 
 import { ByteReader } from '../../src/base/bytes.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
@@ -8,8 +13,11 @@ import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keysp
 import type { WriteOutcome, WriteRequest } from '../../src/dynamo/protocol/request.ts';
 import { readHeader, readMessage } from '../../src/dynamo/protocol/wire/wire.ts';
 import type { HintLimits } from '../../src/dynamo/replication/replica/hint-store.ts';
-import { SimWorld } from '../world/sim-host.ts';
+import { type SimOptions, SimWorld } from '../world/sim-host.ts';
+import type { LongLinkQuality, SimLongLink } from '../world/sim-long-link.ts';
 import { type ClusterOptions, LATEST, SimCluster } from './cluster.ts';
+import type { Value, Word } from './redis-client.ts';
+import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
 
 export interface DataCenterOptions {
   /**
@@ -22,6 +30,15 @@ export interface DataCenterOptions {
   readonly antiEntropyMs?: number;
   readonly hintLimits?: HintLimits;
   readonly storage?: ClusterOptions['storage'];
+  /**
+   * The delay and the bandwidth between every two data centers. Without it, each pair of nodes has
+   * a delay of `LINK_MS`, and there is no link that could be measured or stopped.
+   */
+  readonly link?: LongLinkQuality;
+  readonly gossip?: ClusterOptions['gossip'];
+  /** Further options of the nodes. */
+  readonly cluster?: RedisClusterOptions;
+  readonly world?: SimOptions;
 }
 
 /**
@@ -36,44 +53,64 @@ export class SimDataCenters {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   /**
-   * Number of requests that crossed each link, by kind: `east>west relay`. Gossip and replies are
-   * not counted.
+   * Number of requests that crossed each link, by kind: `east>west relay`. Gossip, pings and
+   * replies are not counted.
    */
   readonly crossings = new Map<string, number>();
-  readonly #siteOf = new Map<string, string>();
+  readonly #hasLongLinks: boolean;
 
   constructor(seed: number, options: DataCenterOptions = {}) {
     const { sites = { east: 3, west: 3 }, keyspace, antiEntropyMs = 700, hintLimits } = options;
     const dataCenters = Object.entries(sites).flatMap(([site, size]) => Array(size).fill(site));
     const size = dataCenters.length;
     const keyspaces = [{ ...LOCAL, n: size, copies: sites, ...keyspace }];
-    const about = { keyspaces, dataCenters, antiEntropyMs };
-    this.world = new SimWorld(seed);
-    this.cluster = new SimCluster(this.world, size, {
+    const about = { keyspaces, dataCenters, antiEntropyMs, gossip: options.gossip };
+    this.world = new SimWorld(seed, options.world);
+    this.cluster = this.createCluster(size, {
       ...about,
       ...(options.storage && { storage: options.storage }),
       ...(hintLimits && { hintLimits }),
+      ...options.cluster,
     });
-    for (const [index, name] of this.cluster.names.entries()) {
-      this.#siteOf.set(name, dataCenters[index]);
-    }
+    this.#hasLongLinks = options.link !== undefined;
+    if (options.link !== undefined) this.world.network.geography.separate(options.link);
     this.world.network.onFrame = (from, to, frame) => this.#count(from, to, frame);
+  }
+
+  protected createCluster(size: number, options: RedisClusterOptions): SimCluster {
+    return new SimCluster(this.world, size, options);
+  }
+
+  siteOf(name: string): string | undefined {
+    return this.world.network.geography.dataCenterOf(name);
+  }
+
+  /** Returns the link from one data center to another. It needs the option `link`. */
+  link(from: string, to: string): SimLongLink {
+    return this.world.network.geography.link(from, to);
+  }
+
+  /** Stops the link between two data centers in both directions, and resumes it after `ms`. */
+  async flap(one: string, other: string, ms: number): Promise<void> {
+    this.world.network.geography.stop(one, other);
+    await this.world.runFor(ms);
+    this.world.network.geography.resume(one, other);
   }
 
   /** Returns the names of the nodes in a data center. */
   in(site: string): string[] {
-    return this.cluster.names.filter((name) => this.#siteOf.get(name) === site);
+    return this.cluster.names.filter((name) => this.siteOf(name) === site);
   }
 
   outside(site: string): string[] {
-    return this.cluster.names.filter((name) => this.#siteOf.get(name) !== site);
+    return this.cluster.names.filter((name) => this.siteOf(name) !== site);
   }
 
   async start(): Promise<void> {
     const { names } = this.cluster;
-    for (const one of names) {
+    for (const one of this.#hasLongLinks ? [] : names) {
       for (const other of names) {
-        if (this.#siteOf.get(one) === this.#siteOf.get(other)) continue;
+        if (this.siteOf(one) === this.siteOf(other)) continue;
         this.world.network.setLink(one, other, { delayMsMin: LINK_MS });
       }
     }
@@ -145,12 +182,36 @@ export class SimDataCenters {
   }
 
   #count(from: string, to: string, frame: Buffer): void {
-    const [here, there] = [from, to].map((name) => this.#siteOf.get(name));
+    const [here, there] = [from, to].map((name) => this.siteOf(name));
     if (here === there) return;
     for (const what of requestKindsOf(frame)) {
+      if (what === 'read-clock') continue;
       const name = `${here}>${there} ${what}`;
       this.crossings.set(name, (this.crossings.get(name) ?? 0) + 1);
     }
+  }
+}
+
+/** Data centers whose nodes also run the Redis server. */
+export class RedisDataCenters extends SimDataCenters {
+  declare readonly cluster: RedisCluster;
+
+  protected override createCluster(size: number, options: RedisClusterOptions): RedisCluster {
+    return new RedisCluster(this.world, size, options);
+  }
+
+  override async start(): Promise<void> {
+    await super.start();
+    await this.world.runUntil(() => this.cluster.isRebuilt());
+    this.crossings.clear();
+  }
+
+  /** Sends a command over a new connection, and runs the world until the reply arrives. */
+  async send(name: string, ...words: readonly Word[]): Promise<Value> {
+    const client = this.cluster.connect(name);
+    const reply = await this.world.settle(client.send(...words));
+    client.close();
+    return reply;
   }
 }
 

@@ -6,11 +6,11 @@ import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../src/base/ids
 import { SLOT_COUNT } from '../../src/base/ids.ts';
 import { loadVote } from '../../src/cluster/consensus/acceptor.ts';
 import { ClusterMap } from '../../src/cluster/node/cluster-map.ts';
-import { loadPurgeState } from '../../src/cluster/node/purge-state.ts';
 import { baseContext } from '../../src/cluster/node/stored-state.ts';
 import type { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
 import type { AgreedTopology } from '../../src/cluster/topology/topology.ts';
 import { decodeTopology } from '../../src/cluster/topology/topology-codec.ts';
+import { BackgroundBudget } from '../../src/dynamo/admission/background-budget.ts';
 import type { Dot } from '../../src/dynamo/causality/dot.ts';
 import { decodeObject } from '../../src/dynamo/causality/object-format.ts';
 import { LOG } from '../../src/dynamo/causality/position.ts';
@@ -20,10 +20,10 @@ import { GOSSIP_PRESETS } from '../../src/dynamo/membership/gossip-preset.ts';
 import type { DiskState } from '../../src/dynamo/protocol/disk-state.ts';
 import { ItemReader } from '../../src/dynamo/protocol/messages/batch-items.ts';
 import { type PageAt, pageAt } from '../../src/dynamo/protocol/page-keys.ts';
-import { BackgroundBudget } from '../../src/dynamo/replication/load/background-budget.ts';
 import { HintStore } from '../../src/dynamo/replication/replica/hint-store.ts';
+import { loadPurgeState } from '../../src/dynamo/replication/replica/purge-state.ts';
 import { slotOf } from '../../src/dynamo/ring/slot.ts';
-import type { LogStore } from '../../src/log/leader/log/log-store.ts';
+import { LogStore } from '../../src/log/leader/log/log-store.ts';
 import type { Engine, ScanPortion, ScanRange } from '../../src/parts/storage/engine.ts';
 import { type EngineOptions, openEngine } from '../../src/parts/storage/open-engine.ts';
 
@@ -80,7 +80,8 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const { clock, random } = host;
   const view = new ClusterMap({ topology, self, preset: GOSSIP_PRESETS.lan, clock, random });
   const context = baseContext({ ...host, budget: new BackgroundBudget(clock) }, view, engine, 0);
-  const { logs, rollback, watermarks } = await loadPurgeState(context);
+  const logs = new LogStore(engine);
+  const { rollback, watermarks } = await loadPurgeState(context, logs);
   const objects = new Map<string, StoredObject>();
   const pages = new Map<string, StoredObject>();
   const counts = new Map<string, number>();

@@ -56,11 +56,15 @@ export class SimSocket extends Duplex {
 
   /** Sends bytes from the client to the server; null closes the client's side. */
   toServer(bytes: Buffer | null): void {
-    this.#inbound.push(bytes);
-    this.#options.clock.after(this.#delayMs(), () => {
+    const { clock, node, world } = this.#options;
+    const { pausedInput } = world.node(node);
+    const receive = () => {
       const next = this.#inbound.shift();
       if (!this.destroyed) this.push(next);
-    });
+    };
+    this.#inbound.push(bytes);
+    if (pausedInput === undefined) clock.after(this.#delayMs(), receive);
+    else pausedInput.addFromClient(this, receive);
   }
 
   /** Ends the connection for the client without running any code of the server, as a crash does. */

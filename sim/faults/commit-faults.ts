@@ -18,15 +18,31 @@ export function aimAtCommits(world: SimWorld, faults: Faults): void {
   let dueMs = world.nowMs + random.exponential(PAUSE_MS);
   world.network.onFrame = (from, to, frame) => {
     if (world.nowMs < dueMs) return;
-    const isStep = requestsIn(frame)
-      .flatMap((request) =>
-        request.kind === 'log-execute' ? decodeCommands(request.commands) : [],
-      )
-      .some(({ command }) => command.kind === 'commit' && command.request.kind === step);
+    const isStep = hasStep(frame, step);
     // Some workloads never take some of the steps.
     if (isStep || world.nowMs > dueMs + PAUSE_MS) step = random.pick(STEPS);
     if (!isStep) return;
     dueMs = world.nowMs + random.exponential(PAUSE_MS);
     faults.interrupt(random.pick([from, to]), random.exponential(DELAY_MS));
   };
+}
+
+/**
+ * Now and then, kills a coordinator with the commit requests that it is sending. Its client has a
+ * reply of success by then, and the intents stay open until their leaders ask each other.
+ */
+export function loseCommits(world: SimWorld, faults: Faults): void {
+  const random = world.random.fork('lost commits');
+  let dueMs = world.nowMs;
+  world.network.onFrame = (from, _, frame) => {
+    if (world.nowMs < dueMs || !hasStep(frame, 'commit')) return;
+    dueMs = world.nowMs + PAUSE_MS + random.exponential(PAUSE_MS);
+    faults.unplug(from, DELAY_MS);
+  };
+}
+
+function hasStep(frame: Buffer, step: (typeof STEPS)[number]): boolean {
+  return requestsIn(frame)
+    .flatMap((request) => (request.kind === 'log-execute' ? decodeCommands(request.commands) : []))
+    .some(({ command }) => command.kind === 'commit' && command.request.kind === step);
 }

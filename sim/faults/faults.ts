@@ -168,6 +168,17 @@ export class Faults {
     });
   }
 
+  /** Loses all frames of a node from this moment on, and crashes it after a delay. */
+  unplug(name: string, delayMs: number): void {
+    if (this.#isFinished) return;
+    const { network } = this.#dependencies.world;
+    network.isolate(name);
+    this.#later(delayMs, `unplug ${name}`, () => {
+      this.#crash([name]);
+      network.rejoin(name);
+    });
+  }
+
   #generateLinkQuality(): Partial<LinkQuality> {
     const random = this.#random;
     const { hasLossyNetwork, hasSlowNetwork } = this.#faultProfile;

@@ -22,6 +22,8 @@ export interface SerialFaultDependencies {
   readonly cluster: SimCluster;
   readonly random: SimRandom;
   readonly mayLoseDisks: boolean;
+  /** Awaited before a single node crashes, so that the crash can interrupt a chosen command. */
+  readonly beforeCrash?: (name: string) => Promise<void>;
   /** Called when all nodes have restarted after a cluster-wide power cut. */
   readonly afterPowerCut?: () => Promise<void>;
 }
@@ -77,6 +79,7 @@ export class SerialFaults {
     const mayLoseDisk = cluster.isRebuilt() && cluster.running().length === names.length;
     if (fault === 'lost disk' && !mayLoseDisk) return;
     const lost = fault === 'power cut' ? names : [name];
+    if (fault !== 'power cut') await this.#dependencies.beforeCrash?.(name);
     for (const each of lost) cluster.crash(each);
     this.counts.crashes += lost.length;
     if (fault === 'power cut') this.counts.powerCuts += 1;

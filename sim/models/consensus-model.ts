@@ -9,12 +9,12 @@ import type { Clock } from '../../src/base/host/host.ts';
 import type { Acceptor, UNKNOWN_DISK_ID } from '../../src/cluster/consensus/acceptor.ts';
 import type { Proposer, Voter } from '../../src/cluster/consensus/proposer.ts';
 import type { MemberIndex } from '../../src/dynamo/protocol/addressing.ts';
-import type { PeerResponse } from '../../src/dynamo/protocol/cluster-view.ts';
 import type {
   ConsensusReply,
   ConsensusRequest,
   Decision,
 } from '../../src/dynamo/protocol/messages/consensus-messages.ts';
+import type { PeerResponse } from '../../src/dynamo/protocol/peers.ts';
 import type { Engine, Written } from '../../src/parts/storage/engine.ts';
 import type { Change, Stored } from '../../src/parts/storage/engine-key.ts';
 import { SimEvents } from '../world/sim-events.ts';

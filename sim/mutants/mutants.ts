@@ -3,6 +3,7 @@
 import { BATCH_MUTANTS } from './log/batch-mutants.ts';
 import { COMMIT_MUTANTS } from './log/commit-mutants.ts';
 import { COORDINATION_MUTANTS } from './log/coordination-mutants.ts';
+import { DISTANCE_MUTANTS } from './log/distance-mutants.ts';
 import { FIELD_MUTANTS } from './log/field-mutants.ts';
 import { LEADER_TRANSFER_MUTANTS } from './log/leader-transfer-mutants.ts';
 import { LOCK_MUTANTS } from './log/lock-mutants.ts';
@@ -31,6 +32,7 @@ import { LOAD_MUTANTS } from './store/load-mutants.ts';
 import { MACHINE_MUTANTS } from './store/machine-mutants.ts';
 import { MOVE_MUTANTS } from './store/move-mutants.ts';
 import { PARTITION_MUTANTS } from './store/partition-mutants.ts';
+import { PAUSE_MUTANTS } from './store/pause-mutants.ts';
 import { QUORUM_MUTANTS } from './store/quorum-mutants.ts';
 import { RECLAIM_MUTANTS } from './store/reclaim-mutants.ts';
 import { REGISTER_MUTANTS } from './store/register-mutants.ts';
@@ -52,11 +54,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...COMMIT_MUTANTS,
   ...COORDINATION_MUTANTS,
   ...OFFER_MUTANTS,
+  ...DISTANCE_MUTANTS,
   ...ORDER_MUTANTS,
   ...REPLICA_READ_MUTANTS,
   ...KEYSPACE_MUTANTS,
   ...LOAD_MUTANTS,
   ...LEASE_MUTANTS,
+  ...PAUSE_MUTANTS,
   ...LOCK_MUTANTS,
   ...LOG_MUTANTS,
   ...MACHINE_MUTANTS,

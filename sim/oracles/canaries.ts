@@ -7,6 +7,7 @@ import type { DiskFile, Endpoint, Host, Receiver, Sender } from '../../src/base/
 import { type Address, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
 import { SlotSet } from '../../src/base/slot-set.ts';
 import { EMPTY_VECTOR } from '../../src/dynamo/causality/version-vector.ts';
+import { isEnvelope } from '../../src/dynamo/protocol/wire/envelope.ts';
 import {
   type Message,
   readHeader,
@@ -269,6 +270,7 @@ export function tampering(host: Host, { hear, say }: Tampering): Host {
   const wrapEndpoint = (endpoint: Endpoint): Endpoint => ({
     address: endpoint.address,
     send: (to, frame, channel) => endpoint.send(to, changed(Buffer.from(frame), say), channel),
+    connect: (to, channel) => endpoint.connect(to, channel),
     reconnect: (...silent) => endpoint.reconnect(...silent),
     close: () => endpoint.close(),
   });
@@ -282,7 +284,7 @@ export function tampering(host: Host, { hear, say }: Tampering): Host {
 }
 
 function changed(frame: Buffer, change: ((message: Message) => Message) | undefined): Buffer {
-  if (change === undefined) return frame;
+  if (change === undefined || isEnvelope(frame)) return frame;
   const r = new ByteReader(frame);
   const w = new ByteWriter();
   const header = readHeader(r);

@@ -26,11 +26,10 @@
 //   O17 two steps apart  a migration advances only after all nodes reach the previous stage
 
 import { isSameDot } from '../../src/dynamo/causality/dot.ts';
-import { isBehind, mergeObjects } from '../../src/dynamo/causality/siblings.ts';
+import { deadFrom, isBehind, mergeObjects } from '../../src/dynamo/causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../src/dynamo/causality/stored-object.ts';
 import { isStub } from '../../src/dynamo/causality/stub.ts';
 import { covers, isSameNode } from '../../src/dynamo/causality/version-vector.ts';
-import { deadFrom } from '../../src/dynamo/replication/replica/purge-watermarks.ts';
 import { LATEST, SIBLINGS } from '../cluster/cluster.ts';
 import { type DiskContents, objectOn, slotAtOf } from '../cluster/disk-image.ts';
 import { type History, isAfter, mayHaveMissed, type WriteRecord } from './history.ts';

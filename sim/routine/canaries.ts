@@ -81,7 +81,7 @@ export const CANARIES: readonly Canary[] = [
   },
 ];
 
-function withRunner(run: CommandSet['run']): CommandSet {
+export function withRunner(run: CommandSet['run']): CommandSet {
   return { find: findCommand, run };
 }
 

@@ -1,10 +1,10 @@
-// Collects what the oracle of a routine run objects to, each with its time and the event that was
+// Collects what the oracles of a run of events object to, each with its time and the event that was
 // under way. One fault often harms many clients, so only the first findings of a rule are spelled
 // out for each event.
 
 import type { SimWorld } from '../world/sim-host.ts';
 
-/** The rules of the oracle, each named after its violation. */
+/** The rules of the routine run, each named after its violation. */
 export type Rule =
   | 'error reply'
   | 'no reply'
@@ -21,7 +21,7 @@ export type Rule =
 
 const SHOWN_MAX = 2;
 
-export class Findings {
+export class Findings<Name extends string = Rule> {
   readonly #world: SimWorld;
   readonly #events = [{ name: 'start', fromMs: 0 }];
   /** The findings by event and rule. */
@@ -35,7 +35,7 @@ export class Findings {
     this.#events.push({ name, fromMs: this.#world.nowMs });
   }
 
-  add(rule: Rule, text: string, atMs = this.#world.nowMs): void {
+  add(rule: Name, text: string, atMs = this.#world.nowMs): void {
     const title = `${this.#events.findLast(({ fromMs }) => fromMs <= atMs)?.name}: ${rule}`;
     const group = this.#groups.get(title) ?? [];
     this.#groups.set(title, group);

@@ -9,13 +9,13 @@
 //   operator.ts      each step ends by itself, the cluster is healthy, and space is freed
 //   this file        after each event, TIME returns to the clocks
 
-import { OWN_RELEASE } from '../../src/base/release.ts';
+import { OLDEST_RELEASE, OWN_RELEASE } from '../../src/base/release.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import type { CommandSet } from '../../src/server/resp/connection/pipeline.ts';
 import { DaemonCluster } from '../cluster/daemon-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
-import type { LogLine } from '../world/sim-machine.ts';
+import { printLogLine } from '../world/sim-machine.ts';
 import { Application } from './application.ts';
 import { Clients, UnknownOutcome } from './clients.ts';
 import type { RoutineEvent } from './events/event.ts';
@@ -56,8 +56,10 @@ export interface RoutineReport {
   readonly findings: readonly string[];
 }
 
-/** A run with this event begins with it, on nodes that pass for the previous release. */
+/** A run with this event begins with it, on nodes of the oldest release: all gates are closed. */
 const UPGRADE = 'upgrade';
+/** The time within which the nodes with subscribers notice that a publishing node has stopped. */
+const STOP_NOTICED_MS = 2_000;
 const FOUNDERS = 3;
 const EVENTS_PER_RUN = 4;
 /** Clients work for this long before and after each event. */
@@ -121,7 +123,7 @@ class RoutineRun {
       ...CLUSTER_OPTIONS,
       keyspaces: [DEFAULT_KEYSPACE],
       ...(isSpread && { gatherBytesMax: 0 }),
-      release: events.includes(UPGRADE) ? OWN_RELEASE - 1 : OWN_RELEASE,
+      release: events.includes(UPGRADE) ? OLDEST_RELEASE : OWN_RELEASE,
       server: { notifyKeyspaceEvents: eventClasses, commands },
       onEnd: (node) => this.#countLocalReads(node),
     });
@@ -176,9 +178,10 @@ class RoutineRun {
     await this.#growCluster();
     this.#application.start();
     const { events } = this.#plan;
-    // A node of 0.5.0 disconnects the subscribers of its expiries when it stops.
     if (events[0] === UPGRADE) await this.#playEvent(UPGRADE);
     this.#application.isUpgraded = true;
+    // A node of 0.5.0 disconnects the subscribers of its expiries when it stops.
+    if (events[0] === UPGRADE) await this.#world.sleep(STOP_NOTICED_MS);
     this.#subscribers.followKeyspaceEvents();
     for (const name of events.filter((each) => each !== UPGRADE)) await this.#playEvent(name);
     await this.#world.sleep(QUIET_MS);
@@ -250,10 +253,4 @@ class RoutineRun {
       if (count === 0) this.#findings.add('idle pattern', `no round of ${name} was completed`);
     }
   }
-}
-
-function printLogLine({ atMs, event, fields, level, node }: LogLine): void {
-  console.log(
-    `${atMs.toFixed(1).padStart(10)} ${node} ${level} ${event} ${JSON.stringify(fields)}`,
-  );
 }

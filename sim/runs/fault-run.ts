@@ -1,7 +1,9 @@
 // The set-up and the report that the runs of backups and of the change feed share: a cluster of
-// three to six nodes under random faults and changes of membership.
+// three to six nodes under random faults and changes of membership. With `isSpread`, it has six
+// nodes, and the coordinators of its transactions across groups die just after their replies.
 
 import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
+import { loseCommits } from '../faults/commit-faults.ts';
 import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
 import { describeFaults, generateFaultProfile } from '../faults/fault-profile.ts';
 import { Faults } from '../faults/faults.ts';
@@ -14,10 +16,11 @@ import { Coverage } from './coverage.ts';
 import { waitForRecovery } from './recovery.ts';
 import type { Report } from './scenario.ts';
 import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from './serial-run.ts';
+import { decideFirstTopology, keepSpread, SPREAD_NODES } from './spread-keyspaces.ts';
 
 type Counts = Pick<Report, 'acknowledged' | 'writes' | 'reads' | 'readsFailed'>;
 
-/** Starts the cluster. The caller starts and stops the faults. */
+/** Starts the cluster. The caller calls startFaults(), and stops them. */
 export async function prepareFaultRun(
   seed: number,
   options: SerialRunOptions,
@@ -27,8 +30,12 @@ export async function prepareFaultRun(
   const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
   const random = world.random.fork('scenario');
   const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
-  const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 4, 5, 6]), {
-    ...chooseSettings(random),
+  const { isSpread } = options;
+  const size = options.nodes ?? (isSpread ? SPREAD_NODES : random.pick([3, 4, 5, 6]));
+  const settings = chooseSettings(random);
+  const cluster = await RedisCluster.started(world, size, {
+    ...settings,
+    ...(isSpread && settings.keyspaces && { keyspaces: settings.keyspaces.map(keepSpread) }),
     balancesLeaders: true,
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
@@ -40,6 +47,12 @@ export async function prepareFaultRun(
   const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
   const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
   const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
+  if (isSpread) await decideFirstTopology(cluster);
+
+  const startFaults = () => {
+    faults.start();
+    if (isSpread) loseCommits(world, faults);
+  };
 
   /** Waits until the cluster is healthy after the faults, and returns its nodes. */
   const recover = async () => {
@@ -70,5 +83,5 @@ export async function prepareFaultRun(
     };
   };
 
-  return { cluster, faults, progress, random, recover, report, world };
+  return { cluster, faults, progress, random, recover, report, startFaults, world };
 }

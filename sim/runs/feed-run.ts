@@ -1,6 +1,7 @@
 // A simulation run in which consumers follow the change feed under random faults and changes of
 // membership. Each database has a consumer that reads all the time and often crashes, and a
-// consumer that is away during the faults. In the end each copy must equal its database.
+// consumer that is away during the faults. A consumer that has caught up must have the keys that
+// were created before its pass began. In the end each copy must equal its database.
 
 import { isDeepStrictEqual } from 'node:util';
 import { KvorumError } from '../../src/base/errors.ts';
@@ -36,26 +37,33 @@ export async function runFeed(seed: number, options: SerialRunOptions = {}): Pro
   const eager = createConsumers('eager');
   const consumers = [...eager, ...createConsumers('absent')];
   const pages = { reads: 0, readsFailed: 0 };
+  const findings: string[] = [];
   const follow = async (consumer: FeedConsumer, isFinished: () => boolean) => {
+    /** The consumer's current pass has begun after this time. */
+    let sinceMs: number | undefined;
     while (!isFinished()) {
       pages.reads += 1;
       const linesMax = random.chance(CRASH_CHANCE) ? random.between(0, 5) : undefined;
       const running = cluster.names.filter((name) => cluster.server(name) !== undefined);
-      await consumer
+      sinceMs ??= world.nowMs;
+      const isCaughtUp = await consumer
         .readPage(random.pick(running.length > 0 ? running : cluster.names), linesMax)
         .catch((error) => {
           if (!(error instanceof KvorumError)) throw error;
           pages.readsFailed += 1;
         });
+      if (isCaughtUp) {
+        findings.push(...findMissedKeys(consumer, workload, sinceMs));
+        sinceMs = undefined;
+      }
       await world.sleep(random.between(0, 200));
     }
   };
   const endsAt = (endMs: number) => () => world.nowMs >= endMs;
-  const findings: string[] = [];
   try {
     await world.settle(workload.run(endsAt(world.nowMs + FILL_MS)));
     for (const consumer of consumers) await world.settle(consumer.catchUp('n1'));
-    faults.start();
+    run.startFaults();
     const isFinished = endsAt(world.nowMs + FAULTS_MS);
     const running = Promise.all([
       workload.run(isFinished),
@@ -80,6 +88,13 @@ export async function runFeed(seed: number, options: SerialRunOptions = {}): Pro
   findings.push(...consumers.flatMap((each) => each.findings));
   const { acknowledged, sent } = workload.counts;
   return run.report(findings, { acknowledged, writes: sent, ...pages });
+}
+
+function findMissedKeys({ copy, request }: FeedConsumer, workload: FeedWorkload, sinceMs: number) {
+  return workload
+    .listPermanentKeys(request.database, sinceMs)
+    .filter((key) => !copy.has(key))
+    .map((key) => `feed is behind: ${request.name} has caught up to ${sinceMs} ms without ${key}`);
 }
 
 function compareCopy({ copy, request }: FeedConsumer, expected: Map<string, string[]>): string[] {

@@ -11,6 +11,7 @@ import { CacheWorkload } from '../workloads/cache-workload.ts';
 import { ChannelWorkload } from '../workloads/channel-workload.ts';
 import { LedgerWorkload } from '../workloads/ledger-workload.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { ScriptMessageWorkload } from '../workloads/script-message-workload.ts';
 import { sendDueRequests, type Workload, watchProgress } from '../workloads/workload.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { Coverage } from './coverage.ts';
@@ -47,9 +48,16 @@ export async function runRedis(
     return new LedgerWorkload(cluster, number);
   });
   const channels = new ChannelWorkload(cluster);
-  const workloads: readonly Workload[] = [...ledgers, channels, new CacheWorkload(cluster)];
+  const scripts = new ScriptMessageWorkload(cluster);
+  const workloads: readonly Workload[] = [
+    ...ledgers,
+    channels,
+    scripts,
+    new CacheWorkload(cluster),
+  ];
   const faults = new SerialFaults({
     ...{ world, cluster, random: world.random.fork('faults'), mayLoseDisks: true },
+    beforeCrash: (name) => scripts.beginScript(name),
     afterPowerCut: () => channels.enableEvents(),
   });
   const history = new History();

@@ -27,7 +27,7 @@ export async function runSearch(seed: number, options: SerialRunOptions = {}): P
     await world.settle(workload.prepare());
     await world.settle(workload.run(endsAt(world.nowMs + FILL_MS)));
     await world.runFor(SAVE_MS);
-    faults.start();
+    run.startFaults();
     const running = workload.run(endsAt(world.nowMs + FAULTS_MS));
     await world.runFor(FAULTS_MS);
     await world.settle(Promise.all([faults.stop(), running]));

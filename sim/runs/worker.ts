@@ -3,6 +3,7 @@
 // before the product is loaded, so this file must not import the product statically.
 
 import { takeInternalErrors } from '../../test/support/internal-errors/internal-errors.ts';
+import type { DataCenterChoices } from '../data-centers/plan.ts';
 import { loadWithMutant } from '../mutants/mutant-loader.ts';
 import { mutantNamed } from '../mutants/mutants.ts';
 import type { RoutineChoices } from '../routine/routine-run.ts';
@@ -30,6 +31,8 @@ export interface WorkerRequest {
   readonly isTrees?: boolean | undefined;
   /** Selects the runs of routine/routine-run.ts. */
   readonly routine?: RoutineChoices;
+  /** Selects the runs of data-centers/data-center-run.ts. */
+  readonly dataCenters?: DataCenterChoices;
   /** Overrides the time for which a Redis run or a tree run injects faults. */
   readonly faultsMs?: number | undefined;
   /** See SerialRunOptions. */
@@ -44,10 +47,14 @@ if (mutant !== undefined) loadWithMutant(mutant);
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findings'>>> {
-  const { faultsMs, hasLeases, isReadingReplicas, isSpread, routine } = workerRequest;
+  const { dataCenters, faultsMs, hasLeases, isReadingReplicas, isSpread, routine } = workerRequest;
   if (routine !== undefined) {
     const { runRoutine } = await import('../routine/routine-run.ts');
     return (seed) => runRoutine(seed, routine);
+  }
+  if (dataCenters !== undefined) {
+    const { runDataCenters } = await import('../data-centers/data-center-run.ts');
+    return (seed) => runDataCenters(seed, dataCenters);
   }
   if (workerRequest.isRedis) {
     const { runRedis } = await import('./redis-run.ts');
@@ -60,11 +67,11 @@ async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findin
   }
   if (workerRequest.isFeed) {
     const { runFeed } = await import('./feed-run.ts');
-    return (seed) => runFeed(seed, workerRequest.scenario);
+    return (seed) => runFeed(seed, { ...workerRequest.scenario, isSpread });
   }
   if (workerRequest.isSearch) {
     const { runSearch } = await import('./search-run.ts');
-    return (seed) => runSearch(seed, workerRequest.scenario);
+    return (seed) => runSearch(seed, { ...workerRequest.scenario, isSpread });
   }
   if (workerRequest.isBackups) {
     const { runBackups } = await import('./backup-run.ts');

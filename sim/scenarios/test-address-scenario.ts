@@ -45,6 +45,8 @@ export class AddressScenario {
   readonly #advertised = new Map<string, Address>();
   /** The wall time at which each machine has got a copied directory. */
   readonly #copiedMs = new Map<string, number | undefined>();
+  /** The host that each further name stands for. */
+  readonly #aliases = new Map<string, string>();
 
   constructor(seed: number) {
     this.world = new SimWorld(seed);
@@ -97,6 +99,7 @@ export class AddressScenario {
         addresses: { clientAddress, httpAddress, peerAddress },
         contacts: { listed, seeds: [] },
         directoryCreatedMs: this.#copiedMs.get(machine),
+        resolveHost: async (name) => [this.#aliases.get(name) ?? name],
         requestMs: 1_000,
         antiEntropyMs: 700,
         onRefused: refuse,
@@ -149,8 +152,19 @@ export class AddressScenario {
     this.copy(from, to);
   }
 
-  /** Kills a node, and gives its machine another name. Its directory stays in place. */
-  rename(from: string, to: string): void {
+  /** Registers further names for some machines, in the same order. */
+  addAliases(machines: string, aliases: string): void {
+    const hosts = machines.split(' ');
+    for (const [index, alias] of aliases.split(' ').entries()) {
+      this.#aliases.set(alias, hosts[index] as string);
+    }
+  }
+
+  /**
+   * Kills a node, and lets another machine have its directory with the birth times of its files, as
+   * a volume snapshot or a new name of the machine does.
+   */
+  moveVolume(from: string, to: string): void {
     const copiedMs = this.#copiedMs.get(from);
     this.move(from, to);
     this.#copiedMs.set(to, copiedMs);

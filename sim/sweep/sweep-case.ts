@@ -62,6 +62,8 @@ export interface SweepCase {
   readonly expected: string;
   /** The largest n that the documented limits allow. */
   readonly sizeMax?: number;
+  /** The larger size from which a cost with a fixed bound has stopped growing. */
+  readonly sizeMin?: number;
   /** Whether the case runs on six nodes, where its keys are in different replica groups. */
   readonly isSpread?: boolean;
 }
@@ -82,6 +84,10 @@ export function linear(dimension: Dimension, ...texts: readonly string[]): Sweep
 
 export function upTo(sizeMax: number, cases: readonly SweepCase[]): SweepCase[] {
   return cases.map((each) => ({ ...each, sizeMax }));
+}
+
+export function atLeast(sizeMin: number, cases: readonly SweepCase[]): SweepCase[] {
+  return cases.map((each) => ({ ...each, sizeMin }));
 }
 
 function parseCase(text: string) {

@@ -81,8 +81,9 @@ export class Sweep {
   }
 }
 
-function chooseSize({ dimension, preparation, sizeMax = Infinity }: SweepCase, form: Form): number {
-  const size = Math.min(SIZES[dimension][form], sizeMax);
+function chooseSize(sweepCase: SweepCase, form: Form): number {
+  const { dimension, preparation, sizeMax = Infinity, sizeMin = 0 } = sweepCase;
+  const size = Math.min(Math.max(SIZES[dimension][form], sizeMin), sizeMax);
   const hasPipeline = preparation.some(({ sender }) => sender === 'each');
   return form === 'quick' && hasPipeline ? Math.min(size, QUICK_PIPELINE_MAX) : size;
 }

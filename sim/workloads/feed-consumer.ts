@@ -80,7 +80,7 @@ export class FeedConsumer {
       keyspace: `${database}`,
       hasValues,
       spools,
-      mayReadDocument: () => true,
+      authorizeValue: () => undefined,
     })) {
       for (const line of lines) received.push(JSON.parse(line));
     }

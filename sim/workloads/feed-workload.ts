@@ -14,9 +14,18 @@ const STRINGS = Array.from({ length: 24 }, (_, number) => `string${number}`);
 const LISTS = ['list0', 'list1', 'list2'];
 /** The two keys may belong to different replica groups. */
 const SET_BOTH = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end";
+/** The share of the commands that create two keys which no other command changes. */
+const PERMANENT_CHANCE = 0.2;
 const THINK_MS_MAX = 150;
 /** With this length, a few elements need pages. */
 const ELEMENT_LENGTH = 400;
+
+interface PermanentKey {
+  readonly database: number;
+  readonly key: string;
+  /** Infinite unless the write is acknowledged. */
+  acknowledgedMs: number;
+}
 
 export class FeedWorkload {
   readonly counts = { sent: 0, acknowledged: 0 };
@@ -24,6 +33,7 @@ export class FeedWorkload {
   readonly #random: SimRandom;
   /** A reset repairs any copy, so most runs have none. */
   readonly #hasResets: boolean;
+  readonly #permanentKeys: PermanentKey[] = [];
 
   constructor(cluster: RedisCluster) {
     this.#cluster = cluster;
@@ -37,13 +47,20 @@ export class FeedWorkload {
     );
   }
 
+  /** Returns the keys that a database has had without interruption since before this time. */
+  listPermanentKeys(database: number, sinceMs: number): string[] {
+    return this.#permanentKeys
+      .filter((each) => each.database === database && each.acknowledgedMs < sinceMs)
+      .map(({ key }) => key);
+  }
+
   /** Reads a database without the feed, in the form of FeedConsumer.copy. */
   async readDatabase(database: number): Promise<Map<string, string[]>> {
     const node = this.#cluster.running()[0] as Node;
     const keyspace = findKeyspace(node.keyspaces, `${database}`).number;
     const client = await connectToAny(this.#cluster, this.#random, database);
     const contents = new Map<string, string[]>();
-    for (const key of [...STRINGS, ...LISTS]) {
+    for (const key of [...STRINGS, ...LISTS, ...this.#permanentKeys.map((each) => each.key)]) {
       const outcome = await node.get({ keyspace, key: Buffer.from(key), r: 'all' });
       if (outcome.kind === 'no-answer') throw new Error(`${key} cannot be read`);
       if (outcome.kind === 'missing') continue;
@@ -61,11 +78,30 @@ export class FeedWorkload {
     const { world } = this.#cluster;
     while (!isFinished()) {
       const client = await connectToAny(this.#cluster, this.#random, database);
-      const reply = await withinTimeout(world, client, client.send(...this.#nextCommand()));
-      if (!(reply instanceof ReplyError)) this.counts.acknowledged += 1;
+      const created = this.#planPermanentKeys(database);
+      const keys = created.map(({ key }) => key);
+      const command =
+        keys.length > 0 ? ['EVAL', SET_BOTH, 2, ...keys, 'permanent'] : this.#nextCommand();
+      const reply = await withinTimeout(world, client, client.send(...command));
+      if (!(reply instanceof ReplyError)) {
+        this.counts.acknowledged += 1;
+        for (const each of created) each.acknowledgedMs = world.nowMs;
+      }
       client.close();
       await world.sleep(this.#random.between(0, THINK_MS_MAX));
     }
+  }
+
+  /** Returns the two keys that the next command creates, or none for another command. */
+  #planPermanentKeys(database: number): PermanentKey[] {
+    if (this.#hasResets || !this.#random.chance(PERMANENT_CHANCE)) return [];
+    const number = ++this.counts.sent;
+    const planned = ['a', 'b'].map((letter) => {
+      const key = `permanent${number}${letter}`;
+      return { database, key, acknowledgedMs: Number.POSITIVE_INFINITY };
+    });
+    this.#permanentKeys.push(...planned);
+    return planned;
   }
 
   #nextCommand(): Word[] {

@@ -21,6 +21,8 @@ const WRITERS = { count: 2, thinkMs: 40, writesPerKey: 12 };
 const READERS = { count: 2, thinkMs: 10, chaseChance: 0.1 };
 /** The favorite changes about every three seconds, and soon after its crash. */
 const MOVES = { thinkMs: 100, chance: 1 / 30 };
+/** A paused node accepts no connection, so the reads during a pause need earlier connections. */
+const SPARE_CONNECTIONS = 16;
 const PREPARE_MS = 1_000;
 /** Readers stop waiting for a tentative put after a third of the request timeout. */
 const SLOW_WRITE_MS = REQUEST_MS / 4;
@@ -101,7 +103,12 @@ export class LeaseWorkload implements Workload {
     const key = this.#keys[writer]!;
     const value = key.acknowledged + 1;
     const startMs = world.nowMs;
-    const writing = this.#send(this.#pickNode(), this.#random.pick(spellWrites(key.name, value)));
+    // A write to a paused machine would wait until the pause is over, and so outdate no lease.
+    const running = this.#cluster.names.filter((name) => !world.node(name).pausedInput);
+    const writing = this.#send(
+      this.#random.pick(running),
+      this.#random.pick(spellWrites(key.name, value)),
+    );
     void this.#chase(key);
     const isDone = outcomeOf(await writing) === 'ok';
     if (!isDone || world.nowMs - startMs >= SLOW_WRITE_MS) {
@@ -141,6 +148,9 @@ export class LeaseWorkload implements Workload {
 
   async #send(node: string, command: readonly Word[]): Promise<Value> {
     const idle = (this.#idle.get(node) ?? []).filter(({ isClosed }) => !isClosed);
+    const isUp = this.#cluster.server(node) !== undefined;
+    for (let count = idle.length; isUp && count < SPARE_CONNECTIONS; count++)
+      idle.unshift(this.#cluster.connect(node));
     const client = idle.pop() ?? this.#cluster.connect(node);
     this.#idle.set(node, idle);
     const reply = await withinTimeout(this.#cluster.world, client, client.send(...command));

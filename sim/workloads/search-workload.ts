@@ -1,6 +1,6 @@
-// Clients that write hashes and query an index through any node. The model has every write of each
-// key. A reply is right if each key is in a state that a scan of the model could have seen between
-// the query and its reply.
+// Clients that write hashes, alone or in transactions, and query an index through any node. The
+// model has every write of each key. A reply is right if each key is in a state that a scan of the
+// model could have seen between the query and its reply.
 
 import type { Value, Word } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
@@ -24,6 +24,8 @@ const FORMS = {
   keys: ['NOCONTENT', 'LIMIT', 0, KEYS.length],
   versions: ['RETURN', 1, 'version', 'LIMIT', 0, KEYS.length],
 };
+/** The keys of a transaction may belong to different replica groups. */
+const TRANSACTION = { chance: 0.4, keyCount: 3 };
 const WRITER_COUNT = 3;
 const READER_COUNT = 3;
 const THINK_MS_MAX = 120;
@@ -104,9 +106,24 @@ export class SearchWorkload {
   }
 
   async #write(): Promise<void> {
+    const keyCount = this.#random.chance(TRANSACTION.chance) ? TRANSACTION.keyCount : 1;
+    const keys = this.#random.shuffle(KEYS).slice(0, keyCount);
+    const planned = keys.map((key) => this.#planWrite(key));
+    const commands = planned.map(({ command }) => command);
+    const sent = keyCount === 1 ? commands : [['MULTI'], ...commands, ['EXEC']];
+    const outcome = outcomeOf(await this.#send(...sent));
+    for (const { key, write } of planned) {
+      if (outcome === 'refused') this.#writes.get(key)?.delete(write);
+      if (outcome !== 'ok') continue;
+      write.acknowledgedMs = this.#cluster.world.nowMs;
+      this.counts.acknowledged += 1;
+    }
+  }
+
+  /** Adds a write to the model, and returns it with its command. */
+  #planWrite(key: string): { key: string; write: Write; command: Word[] } {
     const { world } = this.#cluster;
     const random = this.#random;
-    const key = random.pick(KEYS);
     const version = ++this.counts.writes;
     const color = random.chance(0.25) ? undefined : random.pick(COLORS);
     const expiring = random.pick(['nothing', 'nothing', 'nothing', 'key', 'field']);
@@ -121,11 +138,7 @@ export class SearchWorkload {
     this.#writes.get(key)?.add(write);
     const command =
       color === undefined ? ['DEL', key] : ['EVAL', REPLACE, 1, key, color, ...values];
-    const outcome = outcomeOf(await this.#send(command));
-    if (outcome === 'refused') this.#writes.get(key)?.delete(write);
-    if (outcome !== 'ok') return;
-    write.acknowledgedMs = world.nowMs;
-    this.counts.acknowledged += 1;
+    return { key, write, command };
   }
 
   async #query(): Promise<void> {
@@ -182,11 +195,12 @@ export class SearchWorkload {
     return writes.filter(({ acknowledgedMs }) => acknowledgedMs >= latestSentMs);
   }
 
-  async #send(command: readonly Word[]): Promise<Value> {
+  /** Returns the reply to the last command. */
+  async #send(...commands: readonly (readonly Word[])[]): Promise<Value> {
     const client = await connectToAny(this.#cluster, this.#random, 0);
-    const reply = await withinTimeout(this.#cluster.world, client, client.send(...command));
+    const replies = await withinTimeout(this.#cluster.world, client, client.sendTogether(commands));
     client.close();
-    return reply;
+    return replies.at(-1) as Value;
   }
 
   #report(node: string, text: string): void {

@@ -24,7 +24,8 @@ const PIPELINE_MAX = 4;
 const LONG_PIPELINE = { length: 10, chance: 0.15 };
 /** The final reads are retried for this long, because a leader may have to be elected. */
 const FINAL_MS_MAX = 20_000;
-const FORMS = ['multi', 'script', 'single', 'single'] as const;
+const LOGGED_FORMS = ['multi', 'script'] as const;
+const FORMS = [...LOGGED_FORMS, 'single', 'single'] as const;
 
 type Form = (typeof FORMS)[number];
 
@@ -33,6 +34,8 @@ export interface SerialOptions {
   /** Whether quorum reads still overlap with all writes; see docs/concepts/guarantees.md. */
   readonly areDisksIntact: () => boolean;
   readonly isSpread: boolean;
+  /** Whether a single command may become a direct write, as with `local-quorum`. None is sent. */
+  readonly hasDirectWrites?: boolean;
 }
 
 export class SerialWorkload implements Workload {
@@ -125,11 +128,12 @@ export class SerialWorkload implements Workload {
   async #pipeline(client: RedisClient): Promise<void> {
     const random = this.#random;
     const sent: { id: number; steps: readonly Step[]; isGet: boolean }[] = [];
-    const isLong = this.#options.isSpread && random.chance(LONG_PIPELINE.chance);
+    const { hasDirectWrites, isSpread } = this.#options;
+    const isLong = isSpread && !hasDirectWrites && random.chance(LONG_PIPELINE.chance);
     const length = isLong ? LONG_PIPELINE.length : random.between(1, PIPELINE_MAX);
     const replies = Array.from({ length }, async () => {
       const id = this.#nextId++;
-      const form = isLong ? 'single' : random.pick(FORMS);
+      const form = isLong ? 'single' : random.pick(hasDirectWrites ? LOGGED_FORMS : FORMS);
       const steps = generateSteps(random, id, form === 'single' ? 1 : undefined);
       const isGet = form === 'single' && commandOf(steps[0] as Step, id)[0] === 'GET';
       const isShared = ({ key }: Step) => steps.some((own) => own.key === key);

@@ -3,6 +3,8 @@
 //
 //   overwritten  A client that has timed out closes its connection, and writes a newer value
 //                through another node. The key must keep that value.
+//   revived      If the client then removes the key, the key must stay absent, even if the freeze
+//                lasts until the other nodes have purged it.
 //   unserved     A client that closes its side after a pipeline gets every write executed.
 
 import { type RedisClient, ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
@@ -11,7 +13,9 @@ import type { SimRandom } from '../world/sim-random.ts';
 
 const TIMEOUT_MS = 1_000;
 const FREEZE_MS = { min: 1_100, max: 2_000 };
-/** By this time after a timeout, the freeze has ended and the abandoned write has had its turn. */
+/** Long enough for the purge of the slots in which the frozen node has no copy. */
+const LONG_FREEZE_MS = { min: 12_000, max: 16_000 };
+/** By this time after a freeze, an abandoned write has had its turn. */
 const SETTLING_MS = 2_500;
 const IMPATIENT_CLIENTS = 12;
 const HALF_CLOSING_CLIENTS = 2;
@@ -26,6 +30,7 @@ interface KeyType {
   readonly read: (key: string) => readonly Word[];
   /** The first write sets the value whatever the key holds. */
   readonly writes: readonly [Write, ...Write[]];
+  readonly removals: readonly ((key: string) => readonly Word[])[];
 }
 
 const STRING: KeyType = {
@@ -39,6 +44,7 @@ const STRING: KeyType = {
     (key) => [['DEL', key]],
     (key) => [['PEXPIRE', key, 1]],
   ],
+  removals: [(key) => ['DEL', key], (key) => ['GETDEL', key], (key) => ['PEXPIRE', key, 1]],
 };
 
 const HASH: KeyType = {
@@ -48,11 +54,14 @@ const HASH: KeyType = {
     (key) => [['HDEL', key, 'field']],
     (key) => [['DEL', key]],
   ],
+  removals: [(key) => ['DEL', key], (key) => ['HDEL', key, 'field']],
 };
 
 export interface TimeoutOptions {
   /** The canary: a client that times out leaves its connection open, so no node can know. */
   readonly keepsConnections?: boolean;
+  /** Whether each freeze lasts longer than a purge takes. */
+  readonly outlastsPurges?: boolean;
 }
 
 export class TimeoutWorkload {
@@ -75,11 +84,13 @@ export class TimeoutWorkload {
 
   /** Runs the clients while nodes freeze, one at a time. */
   async run(freezeCount: number): Promise<void> {
+    // A write that is forwarded to a node just before a long freeze has an unknown outcome.
+    const halfClosingCount = this.#options.outlastsPurges ? 0 : HALF_CLOSING_CLIENTS;
     const clients = [
       ...Array.from({ length: IMPATIENT_CLIENTS }, (_, index) => {
         return this.#runImpatientClient(`impatient${index}`, index % 3 === 0 ? HASH : STRING);
       }),
-      ...Array.from({ length: HALF_CLOSING_CLIENTS }, () => this.#runHalfClosingClient()),
+      ...Array.from({ length: halfClosingCount }, () => this.#runHalfClosingClient()),
     ];
     for (let count = 0; count < freezeCount; count++) await this.#freeze();
     this.#isFinished = true;
@@ -96,34 +107,50 @@ export class TimeoutWorkload {
     const client = this.#cluster.connect(this.#frozen);
     world.node(this.#frozen).pause();
     const pipeline = this.#sendAndEnd(client);
-    await this.#sleep(FREEZE_MS.min, FREEZE_MS.max);
+    const { max, min } = this.#options.outlastsPurges ? LONG_FREEZE_MS : FREEZE_MS;
+    await this.#sleep(min, max);
     world.node(this.#frozen).resume();
     this.#frozen = undefined;
     await pipeline;
     await world.sleep(SETTLING_MS + TIMEOUT_MS);
   }
 
-  async #runImpatientClient(key: string, { read, writes }: KeyType): Promise<void> {
+  async #runImpatientClient(key: string, type: KeyType): Promise<void> {
     const { world } = this.#cluster;
     for (let value = 0; !this.#isFinished; value += 2) {
       const client = this.#connect();
       await this.#sleep(0, THINK_MS_MAX);
-      const pipeline = this.#random.pick(writes)(key, value);
+      const pipeline = this.#random.pick(type.writes)(key, value);
       const replies = client.sendTogether(pipeline);
       this.#onWrite?.();
       const isAnswered = (await Promise.race([replies, world.sleep(TIMEOUT_MS)])) !== undefined;
       if (isAnswered || !this.#options.keepsConnections) client.close();
       if (isAnswered) continue;
       this.timeoutCount += 1;
-      const newer = value + 1;
-      const [written] = await this.#sendElsewhere(client, writes[0](key, newer));
-      await world.sleep(SETTLING_MS);
-      const [found] = await this.#sendElsewhere(client, [read(key)]);
+      const finding = await this.#writeElsewhere(client, { key, type, newer: value + 1 });
       client.close();
-      if (written instanceof ReplyError || found === `${newer}`) continue;
-      const sent = `${pipeline.flat().join(' ')} through ${client.node}`;
-      this.findings.push(`overwritten: ${key} is ${found} instead of ${newer} after ${sent}`);
+      if (finding === undefined) continue;
+      this.findings.push(`${finding} after ${pipeline.flat().join(' ')} through ${client.node}`);
     }
+  }
+
+  /** Writes a newer value, and may remove it. Returns a finding unless that state lasts. */
+  async #writeElsewhere(
+    abandoned: RedisClient,
+    { key, newer, type }: { key: string; newer: number; type: KeyType },
+  ): Promise<string | undefined> {
+    const { world } = this.#cluster;
+    const removal = this.#random.unit() < 0.5 ? [this.#random.pick(type.removals)(key)] : [];
+    const written = await this.#sendElsewhere(abandoned, [
+      ...type.writes[0](key, newer),
+      ...removal,
+    ]);
+    while (this.#frozen !== undefined) await world.sleep(THINK_MS_MAX);
+    await world.sleep(SETTLING_MS);
+    const [found] = await this.#sendElsewhere(abandoned, [type.read(key)]);
+    if (written.some((reply) => reply instanceof ReplyError)) return undefined;
+    if (removal.length > 0) return found === null ? undefined : `revived: ${key} is ${found}`;
+    return found === `${newer}` ? undefined : `overwritten: ${key} is ${found} instead of ${newer}`;
   }
 
   async #runHalfClosingClient(): Promise<void> {

@@ -45,6 +45,8 @@ export class Meter {
       after: (ms, run) => this.#schedule(ms, run),
       about: (ms, run) => this.#schedule(ms, run),
       atTickEnd: (run) => clock.atTickEnd(run),
+      afterPoll: (run) => clock.afterPoll(run),
+      afterNextPoll: (run) => clock.afterNextPoll(run),
       afterPromiseJobs: (run) => clock.afterPromiseJobs(run),
     };
     return { ...host, clock: metered, network: this.#network(host.network) };

@@ -96,11 +96,16 @@ export class SimQuartz {
     this.#isSuspended = true;
   }
 
+  /** Starts both clocks again where they have stopped. */
+  resume(): void {
+    this.#anchor();
+    this.#isSuspended = false;
+  }
+
   /** Starts both clocks again, and moves the wall time forwards by the time of the suspension. */
   wake(): void {
     if (this.#isSuspended) this.jump(this.#events.nowMs - this.#anchorMs);
-    this.#anchor();
-    this.#isSuspended = false;
+    this.resume();
   }
 
   /** How far the wall time is ahead of the true time. */
@@ -175,9 +180,16 @@ export class SimClock implements Clock {
     return this.after(ms, run);
   }
 
-  /** A simulated event-loop tick ends after one microsecond. */
   atTickEnd(run: () => void): void {
-    this.#process.after(0, 'turn end', run);
+    this.#process.atTickEnd(run);
+  }
+
+  afterPoll(run: () => void): void {
+    this.#process.atTickEnd(run);
+  }
+
+  afterNextPoll(run: () => void): void {
+    this.#process.atNextTickEnd(run);
   }
 
   afterPromiseJobs(run: () => void): void {

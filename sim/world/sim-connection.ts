@@ -13,6 +13,7 @@ const RESEND_MS_MAX = 120_000;
 
 export interface ConnectionPath {
   isCut(): boolean;
+  isSenderAlive(): boolean;
   losesLargeFrames(): boolean;
   after(ms: number, label: string, run: () => void): void;
 }
@@ -48,6 +49,11 @@ export class SimConnection {
   /** The time at which the connection was opened; Infinity if it is not open. */
   get openedMs(): number {
     return this.#openedMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether the sender has given the connection up, or its process has ended. */
+  get hasEnded(): boolean {
+    return this.isGivenUp || !this.#path.isSenderAlive();
   }
 
   /** Whether frames wait for a retransmission. */

@@ -9,6 +9,7 @@ import {
   type Sender,
 } from '../../src/base/host/host.ts';
 import type { Address } from '../../src/base/ids.ts';
+import type { LinkFault } from '../../src/base/link-fault.ts';
 import { SimConnection } from './sim-connection.ts';
 import type { SimProcess } from './sim-process.ts';
 
@@ -38,6 +39,7 @@ export class SimEndpoint implements Endpoint {
     data: new Map(),
     gossip: new Map(),
     probe: new Map(),
+    revocation: new Map(),
   };
   #isClosed = false;
 
@@ -54,6 +56,9 @@ export class SimEndpoint implements Endpoint {
     this.#carrier.transmit(this, to, Buffer.from(frame), channel);
   }
 
+  /** A simulated connection needs no handshake, so its first frame opens it. */
+  connect(): void {}
+
   reconnect(peer: Address, channel: Channel, forMs: number): boolean {
     const connection = this.#connections[channel].get(peer);
     if (connection === undefined || this.life.nowMs - connection.openedMs < forMs) return false;
@@ -68,6 +73,7 @@ export class SimEndpoint implements Endpoint {
     if (known !== undefined) return known;
     const connection = new SimConnection({
       isCut: () => this.#carrier.isCutOff(this, peer),
+      isSenderAlive: () => this.life.isAlive,
       losesLargeFrames: () => this.#carrier.losesLargeFrames(this.life.node, nodeOf(peer)),
       after: (ms, label, run) => this.life.after(ms, label, run),
     });
@@ -103,6 +109,16 @@ export class SimEndpoint implements Endpoint {
       const connection = connections.get(peer);
       if (connection !== undefined) connection.isReset = true;
     }
+  }
+
+  /** Breaks one connection, and drops the frames on it. */
+  fail(peer: Address, channel: Channel, fault?: LinkFault): void {
+    this.#connections[channel].get(peer)?.giveUp();
+    this.#connections[channel].delete(peer);
+    if (channel === 'probe' || channel === 'revocation') return;
+    this.life.after(0, `loses ${peer}`, () => {
+      if (!this.#isClosed) this.#receiver.onLost(peer, fault);
+    });
   }
 
   lose(peer: Address): void {

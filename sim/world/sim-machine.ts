@@ -11,6 +11,7 @@ import { runJob as transfer } from '../../src/cluster/node/expiry/filtered-trans
 import { runJob as merge } from '../../src/dynamo/merge/merge-job.ts';
 import { runJob as scrub } from '../../src/parts/storage/scrub/scrub-job.ts';
 import { watchLog } from '../../test/support/internal-errors/internal-errors.ts';
+import type { PausedInput } from './paused-input.ts';
 import { SimClock, SimQuartz } from './sim-clock.ts';
 import { SimDirectory } from './sim-directory.ts';
 import { SimDisk } from './sim-disk.ts';
@@ -113,6 +114,7 @@ export class SimMachine {
     const life = this.#process;
     if (life === undefined) return;
     this.#dependencies.events.note(`${this.name} crashes`);
+    if (life.pausedInput !== undefined) this.quartz.wake();
     this.#process = undefined;
     life.end();
     this.directory.crash();
@@ -126,7 +128,23 @@ export class SimMachine {
     this.#process?.pause();
   }
 
+  /**
+   * Pauses the virtual machine until `resume()`. Both its clocks stand still, so the node cannot
+   * notice the pause. What is sent to it waits in the hypervisor.
+   */
+  pauseVm(): void {
+    if (this.#process === undefined) return;
+    this.#process.pauseVm();
+    this.quartz.suspend();
+  }
+
+  /** Defined while the virtual machine is paused. */
+  get pausedInput(): PausedInput | undefined {
+    return this.#process?.pausedInput;
+  }
+
   resume(): void {
+    if (this.pausedInput !== undefined) this.quartz.resume();
     this.#process?.resume();
   }
 
@@ -161,4 +179,10 @@ export class SimMachine {
       debug: () => undefined,
     };
   }
+}
+
+export function printLogLine({ atMs, event, fields, level, node }: LogLine): void {
+  console.log(
+    `${atMs.toFixed(1).padStart(10)} ${node} ${level} ${event} ${JSON.stringify(fields)}`,
+  );
 }

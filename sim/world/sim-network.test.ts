@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Endpoint, Host } from '../../src/base/host/host.ts';
+import { type Endpoint, FRAME_BYTES_MAX, type Host } from '../../src/base/host/host.ts';
+import { QUEUED_BYTES_MAX } from '../../src/base/host/network/outgoing-connection.ts';
 import type { Address } from '../../src/base/ids.ts';
 import { Listener, networkContract } from '../../test/support/host/network.contract.ts';
 import { SimWorld } from './sim-host.ts';
@@ -199,4 +200,64 @@ test('a receiver that keeps the view of a frame finds it overwritten', async () 
   await world.runFor(10);
   equal(kept.length, 1);
   ok(!kept[0]?.equals(Buffer.from('view')));
+});
+
+/** Starts n1 and n2 in the east and n3 in the west, 50 ms and 100 bytes per millisecond apart. */
+async function distantPeers() {
+  const { world, one, two } = await twoPeers(1);
+  const { geography } = world.network;
+  geography.place('n1', 'east');
+  geography.place('n2', 'east');
+  geography.place('n3', 'west');
+  geography.separate({ delayMs: 50, bytesPerSecond: 100_000 });
+  const far = await startPeer(world, 'n3');
+  const heardLengths = () => far.heard.frames.map(({ length }) => length);
+  return { world, one, two, far, heardLengths, link: geography.link('east', 'west') };
+}
+
+test('connections share the bandwidth of a long link, in each direction', async () => {
+  const { world, one, two, far, heardLengths, link } = await distantPeers();
+  for (const { endpoint } of [one, two]) endpoint.send(far.endpoint.address, Buffer.alloc(50_000));
+  one.endpoint.send(far.endpoint.address, Buffer.alloc(1));
+  one.endpoint.send(far.endpoint.address, Buffer.alloc(2), 'gossip');
+  one.endpoint.send(two.endpoint.address, Buffer.alloc(3));
+  far.endpoint.send(one.endpoint.address, Buffer.alloc(4));
+  equal(link.bytesQueued, 100_003);
+  await world.runFor(49);
+  deepEqual([two.heard.frames.length, one.heard.frames.length], [1, 0]);
+  await world.runFor(951);
+  deepEqual([heardLengths(), one.heard.frames.length], [[2], 1]);
+  await world.runFor(60);
+  deepEqual(heardLengths(), [2, 50_000, 1, 50_000]);
+  deepEqual([link.bytesCrossed, link.bytesQueued], [100_003, 0]);
+});
+
+test('a stopped long link keeps its connections, and then carries their backlog', async () => {
+  const { world, one, two, far, heardLengths, link } = await distantPeers();
+  one.endpoint.send(far.endpoint.address, Buffer.alloc(1));
+  await world.runFor(100);
+  link.stop();
+  one.endpoint.send(far.endpoint.address, Buffer.alloc(2));
+  two.endpoint.send(far.endpoint.address, Buffer.alloc(3));
+  await world.runFor(5_000);
+  deepEqual([heardLengths(), link.bytesQueued], [[1], 2]);
+  deepEqual([one.heard.lost, two.heard.lost], [[], [far.endpoint.address]], 'n2 cannot connect');
+  link.resume();
+  await world.runFor(100);
+  deepEqual(heardLengths(), [1, 2]);
+});
+
+test('the backlog of a connection ends with it, and is limited', async () => {
+  const { world, one, two, far, heardLengths, link } = await distantPeers();
+  const { address } = far.endpoint;
+  for (const { endpoint } of [one, two]) endpoint.send(address, Buffer.alloc(50_000));
+  ok(one.endpoint.reconnect(address, 'data', 0));
+  world.node('n2').crash();
+  equal(link.bytesQueued, 0);
+  const largest = Buffer.alloc(FRAME_BYTES_MAX);
+  for (let count = 0; count < 4; count++) one.endpoint.send(address, largest);
+  equal(link.bytesQueued, QUEUED_BYTES_MAX);
+  one.endpoint.send(address, Buffer.alloc(1));
+  await world.runFor(1_000);
+  deepEqual([heardLengths(), link.bytesQueued, one.heard.lost], [[], 0, [address]]);
 });

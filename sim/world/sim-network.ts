@@ -12,17 +12,28 @@
 // A link can also lose only large frames. Such a frame blocks its connection, while other
 // connections keep carrying small frames.
 //
+// Frames between data centers can also cross a long link, which has a finite bandwidth
+// (sim-geography.ts). Sending never blocks, and the limits of the real network apply: a connection
+// breaks if too many bytes are queued on it, or if it cannot be opened in time.
+//
 // The nodes' probes of their links suffer cuts and size limits, but no random faults. So their
 // schedule does not change the random numbers that a seed gives to all other frames.
 
 import { crc32 } from '../../src/base/checksum.ts';
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Channel, Endpoint, Network, Receiver } from '../../src/base/host/host.ts';
+import {
+  CONNECT_TIMEOUT_MS,
+  QUEUED_BYTES_MAX,
+} from '../../src/base/host/network/outgoing-connection.ts';
 import { type Address, joinAddress, splitAddress } from '../../src/base/ids.ts';
+import { NO_RESPONSE } from '../../src/base/link-fault.ts';
 import { PROBE_PADDING } from '../../src/cluster/node/transport/link-probes.ts';
+import { EnvelopeReader } from '../../src/dynamo/protocol/wire/envelope.ts';
 import type { SimConnection } from './sim-connection.ts';
 import { type Carrier, nodeOf, SimEndpoint } from './sim-endpoint.ts';
 import type { SimEvents } from './sim-events.ts';
+import { SimGeography } from './sim-geography.ts';
 import { type LinkQuality, QUIET_LINK, SimLink } from './sim-link.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { SimRandom } from './sim-random.ts';
@@ -32,13 +43,18 @@ const BIND_MS = 0.05;
 const SMALL_FRAME_BYTES_MAX = 1_400;
 
 export class SimNetwork implements Carrier {
+  readonly geography: SimGeography;
   readonly #events: SimEvents;
   readonly #random: SimRandom;
   readonly #endpoints = new Map<Address, SimEndpoint>();
   /** The links by sender and receiver. */
   readonly #links = new Map<string, Map<string, SimLink>>();
   readonly #isolated = new Set<string>();
-  /** Called with every frame that is sent, even if it gets lost, except for link probes. */
+  readonly #envelopes = new EnvelopeReader();
+  /**
+   * Called with every frame that is sent, even if it gets lost, except for link probes. A frame in
+   * envelopes is reported without them, when its last fragment is sent.
+   */
   onFrame: ((from: string, to: string, frame: Buffer) => void) | undefined;
   /** Called with every link probe and echo that is sent. */
   onLinkProbe: ((from: string, to: string, frame: Buffer) => void) | undefined;
@@ -48,6 +64,7 @@ export class SimNetwork implements Carrier {
   constructor(events: SimEvents, random: SimRandom) {
     this.#events = events;
     this.#random = random;
+    this.geography = new SimGeography(events);
   }
 
   /** Returns the network interface for one process run of a node. */
@@ -125,13 +142,14 @@ export class SimNetwork implements Carrier {
     this.#events.note(`rejoin ${node}`);
   }
 
-  /** Restores all cut links, and removes all size limits and quality overrides. */
+  /** Restores all cut and stopped links, and removes all size limits and quality overrides. */
   healAll(): void {
     for (const link of this.#links.values().flatMap((links) => links.values())) {
       link.isCut = false;
       link.frameBytesMax = Number.POSITIVE_INFINITY;
       link.overrides = undefined;
     }
+    for (const link of this.geography.links.values()) link.resume();
     this.#isolated.clear();
     this.#events.note('heal all');
   }
@@ -159,9 +177,18 @@ export class SimNetwork implements Carrier {
 
   /** Whether the link is open, loses no frames and has a delay of at most `delayMsMax`. */
   isReliable(from: string, to: string, delayMsMax: number): boolean {
-    const { delayMsMean, delayMsMin, lossChance } = this.#qualityOf(this.#link(from, to));
-    if (this.isCut(from, to) || this.losesLargeFrames(from, to)) return false;
+    const { delayMsMean, delayMsMin, lossChance } = this.#qualityOf(from, to);
+    if (this.#isSilent(from, to) || this.losesLargeFrames(from, to)) return false;
     return lossChance === 0 && delayMsMin + delayMsMean <= delayMsMax;
+  }
+
+  /** Like isReliable(), for a link that also has no long tail of delays, and no backlog. */
+  isPrompt(from: string, to: string, delayMsMax: number): boolean {
+    const link = this.#link(from, to);
+    const quality = this.#qualityOf(from, to);
+    if (quality.tailChance > 0 && quality.tailMs > delayMsMax) return false;
+    const hasBacklog = link.meanDelayMs(quality, this.#events.nowMs) > delayMsMax;
+    return !hasBacklog && this.isReliable(from, to, delayMsMax);
   }
 
   /** All addresses on which a node listens. */
@@ -180,7 +207,8 @@ export class SimNetwork implements Carrier {
     this.#endpoints.delete(gone.address);
     for (const endpoint of this.#endpoints.values()) {
       if (!endpoint.connectedPeers.delete(gone.address)) continue;
-      if (this.#quality.isLikeTcp) endpoint.reset(gone.address);
+      const isFar = this.geography.linkOfNodes(endpoint.life.node, gone.life.node) !== undefined;
+      if (this.#quality.isLikeTcp || isFar) endpoint.reset(gone.address);
       this.#notifyLoss(endpoint, gone.address);
     }
   }
@@ -192,9 +220,11 @@ export class SimNetwork implements Carrier {
   transmit(from: SimEndpoint, to: Address, frame: Buffer, channel: Channel): void {
     const [fromNode, toNode] = [from.life.node, nodeOf(to)];
     const isProbe = isLinkProbe(frame);
-    (isProbe ? this.onLinkProbe : this.onFrame)?.(fromNode, toNode, frame);
+    const observer = isProbe ? this.onLinkProbe : this.onFrame;
+    const content = observer && this.#envelopes.read(frame, from.address);
+    if (content !== undefined) observer?.(fromNode, toNode, content);
     const link = this.#link(fromNode, toNode);
-    const quality = this.#qualityOf(link);
+    const quality = this.#qualityOf(fromNode, toNode);
     const what = `${from.address}>${to} ${frame.length} ${crc32(frame)}`;
     from.connectedPeers.add(to);
     const isLost = !isProbe && this.#random.chance(quality.lossChance);
@@ -207,7 +237,7 @@ export class SimNetwork implements Carrier {
       return;
     }
     if (frame.length > link.frameBytesMax) connection.block(this.#events.nowMs);
-    connection.transmit(this.#events.nowMs, () => {
+    const propagate = () => {
       const arrive = () => this.#arrive(from, to, frame, connection);
       if (isProbe) {
         const delayMs = link.meanDelayMs(quality, this.#events.nowMs);
@@ -218,7 +248,33 @@ export class SimNetwork implements Carrier {
         const delayMs = link.randomDelayMs(quality, this.#events.nowMs, this.#random);
         this.#events.after(delayMs, `frame ${what}`, arrive);
       }
+    };
+    const longLink = this.geography.linkOfNodes(fromNode, toNode);
+    if (longLink === undefined) {
+      connection.transmit(this.#events.nowMs, propagate);
+    } else if (longLink.bytesQueuedBy(connection) + frame.length > QUEUED_BYTES_MAX) {
+      from.fail(to, channel);
+    } else {
+      const isOpen = connection.openedMs <= this.#events.nowMs;
+      if (!isOpen && longLink.isStopped) this.#limitConnecting(from, to, channel);
+      const enqueue = () => longLink.enqueue(connection, frame.length, propagate);
+      connection.transmit(this.#events.nowMs, enqueue);
+    }
+  }
+
+  /** Breaks a new connection unless its long link, which is stopped, resumes in time. */
+  #limitConnecting(from: SimEndpoint, to: Address, channel: Channel): void {
+    const connection = from.connectionTo(to, channel);
+    const longLink = this.geography.linkOfNodes(from.life.node, nodeOf(to));
+    const crossedBefore = longLink?.bytesCrossed;
+    from.life.after(CONNECT_TIMEOUT_MS, `connects to ${to}`, () => {
+      if (connection.hasEnded || longLink?.bytesCrossed !== crossedBefore) return;
+      from.fail(to, channel, NO_RESPONSE);
     });
+  }
+
+  #isSilent(from: string, to: string): boolean {
+    return this.isCut(from, to) || this.geography.linkOfNodes(from, to)?.isStopped === true;
   }
 
   #arrive(from: SimEndpoint, to: Address, frame: Buffer, connection: SimConnection): void {
@@ -229,7 +285,7 @@ export class SimNetwork implements Carrier {
     }
     if (this.isCutOff(from, to)) {
       connection.stall();
-      const { isLikeTcp } = this.#qualityOf(this.#link(from.life.node, nodeOf(to)));
+      const { isLikeTcp } = this.#qualityOf(from.life.node, nodeOf(to));
       if (isLikeTcp) connection.retransmit(() => this.#arrive(from, to, frame, connection));
       return;
     }
@@ -237,6 +293,7 @@ export class SimNetwork implements Carrier {
     const sender = { address: from.address, machine: from.life.node };
     if (endpoint === undefined) this.#notifyLoss(from, to);
     else endpoint.life.deliver(() => endpoint.deliver(frame, sender));
+    endpoint?.life.pausedInput?.noteFrame();
   }
 
   #bind(address: Address, receiver: Receiver, life: SimProcess): Endpoint {
@@ -257,16 +314,21 @@ export class SimNetwork implements Carrier {
    */
   #notifyLoss(endpoint: SimEndpoint, peer: Address): void {
     const [from, to] = [nodeOf(peer), endpoint.life.node];
-    const quality = this.#qualityOf(this.#link(from, to));
+    const quality = this.#qualityOf(from, to);
     const isNotified = this.#random.chance(quality.lossNoticeChance);
-    if (!isNotified || this.isCut(from, to) || endpoint.lossesDue.has(peer)) return;
+    if (!isNotified || this.#isSilent(from, to) || endpoint.lossesDue.has(peer)) return;
     endpoint.lossesDue.add(peer);
     const delayMs = quality.delayMsMin + this.#random.exponential(quality.delayMsMean);
     endpoint.life.after(delayMs, `loses ${peer}`, () => endpoint.lose(peer));
   }
 
-  #qualityOf(link: SimLink): LinkQuality {
-    return link.overrides === undefined ? this.#quality : { ...this.#quality, ...link.overrides };
+  #qualityOf(from: string, to: string): LinkQuality {
+    const { overrides } = this.#link(from, to);
+    const quality = overrides === undefined ? this.#quality : { ...this.#quality, ...overrides };
+    const longLink = this.geography.linkOfNodes(from, to);
+    if (longLink === undefined) return quality;
+    const delayMsMin = quality.delayMsMin + longLink.quality.delayMs;
+    return { ...quality, delayMsMin, isLikeTcp: true };
   }
 
   #link(from: string, to: string): SimLink {

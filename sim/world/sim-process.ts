@@ -3,10 +3,12 @@
 //
 // - nothing reaches the node after a crash: callbacks do not run, and promises stay pending;
 // - everything waits while the node is paused (as by SIGSTOP or a long garbage collection), and
-//   arrives in order when it resumes, although time has passed.
+//   arrives in order when it resumes, although time has passed. After the pause of a virtual
+//   machine, it arrives in the order of paused-input.ts.
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Timer } from '../../src/base/host/host.ts';
+import { PausedInput, type Tick } from './paused-input.ts';
 import type { SimEvents } from './sim-events.ts';
 
 /** Spacing between events that must stay in order: one microsecond, plus one for rounding. */
@@ -20,6 +22,12 @@ export class SimProcess {
   #isAlive = true;
   /** Callbacks that are deferred while the node is paused; undefined if the node is not paused. */
   #held: (() => void)[] | undefined;
+  /** Defined while the virtual machine is paused. */
+  pausedInput: PausedInput | undefined;
+  /** The callbacks for the end of a tick of several events; undefined outside such a tick. */
+  #tickEnd: (() => void)[] | undefined;
+  /** The callbacks that wait for the end of the next such tick. */
+  #nextTickEnd: (() => void)[] = [];
 
   constructor(node: string, events: SimEvents) {
     this.node = node;
@@ -42,6 +50,17 @@ export class SimProcess {
   after(delayMs: number, label: string, run: () => void): Timer {
     if (!this.#isAlive) return NEVER;
     return this.#events.after(delayMs, `${this.node} ${label}`, () => this.deliver(run));
+  }
+
+  /** A tick usually has one event, and ends after one microsecond. */
+  atTickEnd(run: () => void): void {
+    if (this.#tickEnd === undefined) this.after(0, 'turn end', run);
+    else this.#tickEnd.push(run);
+  }
+
+  atNextTickEnd(run: () => void): void {
+    if (this.#tickEnd === undefined) this.atTickEnd(() => this.atTickEnd(run));
+    else this.#nextTickEnd.push(run);
   }
 
   /** Calls `run` before any other event, unless the process has ended by then. */
@@ -82,14 +101,41 @@ export class SimProcess {
     this.#events.note(`${this.node} pauses`);
   }
 
+  pauseVm(): void {
+    this.pause();
+    this.pausedInput ??= new PausedInput();
+  }
+
   resume(): void {
     const held = this.#held;
     if (held === undefined) return;
+    const ticks = this.pausedInput?.listTicks(held);
     this.#held = undefined;
+    this.pausedInput = undefined;
     this.#events.note(`${this.node} goes on`);
-    held.forEach((run, index) => {
-      this.after(index * ORDERING_GAP_MS, 'goes on', run);
-    });
+    if (ticks !== undefined) this.#runTicks(ticks);
+    else
+      for (const [index, run] of held.entries())
+        this.after(index * ORDERING_GAP_MS, 'goes on', run);
+  }
+
+  /** Runs the ticks before any other event. Each callback is an event, with its promise jobs. */
+  #runTicks([tick, ...later]: readonly Tick[]): void {
+    const due = this.#nextTickEnd.splice(0);
+    if (tick === undefined) {
+      this.#tickEnd = undefined;
+      for (const run of due) this.atTickEnd(run);
+      return;
+    }
+    const endTick = () => {
+      const run = due.shift();
+      if (run === undefined) return this.#runTicks(later);
+      run();
+      this.next('turn end', endTick);
+    };
+    this.#tickEnd = due;
+    for (const run of tick) this.next('goes on', run);
+    this.next('turn end', endTick);
   }
 
   end(): void {

@@ -85,6 +85,36 @@ describe('Glob', () => {
     );
   });
 
+  it('includes a prefix only if it matches every key with that prefix', () => {
+    const includes = (p: string, prefix: string) =>
+      new Glob(bytes(p)).includesPrefix(bytes(prefix));
+    for (const p of ['*', 'a*', 'ab*', '?[a-c]**', '*b*']) assert.equal(includes(p, 'ab'), true, p);
+    for (const p of ['ab', 'abc*', 'ab?*', '*b', 'a[b*']) assert.equal(includes(p, 'ab'), false, p);
+    const pattern = fc.string({ unit: fc.constantFrom(...'ab*?[]^-\\'), maxLength: 6 });
+    const text = fc.string({ unit: fc.constantFrom(...'ab*'), maxLength: 3 });
+    fc.assert(
+      fc.property(pattern, text, text, (p, prefix, rest) => {
+        return !includes(p, prefix) || reference(p, prefix + rest);
+      }),
+      { numRuns: 5_000 },
+    );
+  });
+
+  it('overlaps a prefix if it matches any key with that prefix', () => {
+    const overlaps = (p: string, prefix: string) =>
+      new Glob(bytes(p)).overlapsPrefix(bytes(prefix));
+    for (const p of ['*x', 'a*', 'ab', 'abc', '?[a-c]?']) assert.equal(overlaps(p, 'ab'), true, p);
+    for (const p of ['a', 'b*', 'ac*', '?[^b]*']) assert.equal(overlaps(p, 'ab'), false, p);
+    const pattern = fc.string({ unit: fc.constantFrom(...'ab*?[]^-\\'), maxLength: 6 });
+    const text = fc.string({ unit: fc.constantFrom(...'ab*'), maxLength: 3 });
+    fc.assert(
+      fc.property(pattern, text, text, (p, prefix, rest) => {
+        return overlaps(p, prefix) || !reference(p, prefix + rest);
+      }),
+      { numRuns: 5_000 },
+    );
+  });
+
   it('finds parts that are longer than a machine word, or span two words', () => {
     const token = fc.constantFrom('a', 'a', 'a', 'b', '?', '[ab]', '[^b]', '[\x1f-a]');
     const parts = fc.array(fc.array(token, { maxLength: 80, size: 'max' }), { maxLength: 4 });

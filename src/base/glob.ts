@@ -87,6 +87,18 @@ export class Glob {
     return at >= 0;
   }
 
+  /** Whether the pattern matches the prefix and ends with a star, and so matches all its keys. */
+  includesPrefix(prefix: Buffer): boolean {
+    return this.#stars.at(-1) === this.#tokens.length && this.matches(prefix);
+  }
+
+  /** Whether the tokens before the first star allow a key that begins with the prefix. */
+  overlapsPrefix(prefix: Buffer): boolean {
+    const headLength = this.#stars[0] ?? this.#tokens.length;
+    if (this.#stars.length === 0 && headLength < prefix.length) return false;
+    return this.#matchesAt(prefix, 0, 0, Math.min(headLength, prefix.length));
+  }
+
   /** Whether the tokens from `first` up to `end` match the key at `at`. */
   #matchesAt(key: Buffer, at: number, first: number, end: number): boolean {
     for (let index = first; index < end; index++) {

@@ -3,6 +3,7 @@
 
 export const INT64_MAX = 2n ** 63n - 1n;
 export const INT64_MIN = -(2n ** 63n);
+export const UINT64_MAX = 2n ** 64n - 1n;
 const SHORT_DIGITS_MAX = 15;
 const ZERO = 0x30;
 

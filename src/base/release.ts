@@ -5,7 +5,7 @@
 //
 // Source: `metadata.version` of Kafka (KIP-778).
 
-export const OWN_RELEASE = 6;
+export const OWN_RELEASE = 7;
 
 /** The oldest release that can share a cluster with this release. */
 export const OLDEST_RELEASE = 5;
@@ -42,6 +42,36 @@ export const JSON_RELEASE = 6;
 
 /** The first release that loads imports and restores as tables (keyspace/load/). */
 export const LOAD_RELEASE = 6;
+
+/** The first release that reports the deletes since a restore (keyspace/load/deleted-slots.ts). */
+export const RESTORE_SURVEY_RELEASE = 7;
+
+/** The first release whose nodes check their own data center (leader/proposals/home-check.ts). */
+export const HOME_CHECK_RELEASE = 7;
+
+/** The first release whose leaders tell when a locked key was deleted (replica/erased-keys.ts). */
+export const ERASED_TIME_RELEASE = 7;
+
+/** The first release that relays log entries and calls between servers (wire/relayable.ts). */
+export const RELAY_RELEASE = 7;
+
+/** The first release with standby members (topology/data-centers/standby-members.ts). */
+export const STANDBY_RELEASE = 7;
+
+/** The first release that opens compressed and fragmented frames (protocol/wire/envelope.ts). */
+export const ENVELOPE_RELEASE = 7;
+
+/** The first release whose heartbeats have the lag of data centers (reported-lags.ts). */
+export const LAG_REPORT_RELEASE = 7;
+
+/** The first release that ends when it is told that it is lost (identity/address-guard.ts). */
+export const LOSS_NOTICE_RELEASE = 7;
+
+/** The first release that fetches slots for its neighbours (transfer/first-copies.ts). */
+export const FIRST_COPY_RELEASE = 7;
+
+/** The first release whose `local-quorum` can spare one of two copies (quorum-requirement.ts). */
+export const LOCAL_SPARE_RELEASE = 7;
 
 export function formatRelease(release: number): string {
   return `0.${release}.0`;

@@ -1,7 +1,7 @@
 // The consumers of the change feed against three real nodes: the client, the command line, the
 // example, and the pipe that keeps Redis or a second cluster up to date.
 
-import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, fail, match, ok, rejects } from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { channel } from 'node:diagnostics_channel';
 import { once } from 'node:events';
@@ -146,7 +146,46 @@ test('the consumers of the change feed', { ...requires('redis8'), timeout: 600_0
       url,
     ]);
     deepEqual([...new Set(stdout.match(/"key":"[^"]*"/g))], ['"key":"e:1"'], stderr);
+    match(stderr, /may read only some keys of keyspace default/);
+    match(stderr, /may have search indexes, but FT._LIST has failed/);
   });
+
+  await t.test(
+    'a document that the user may not read fails the feed, also late in a page',
+    async () => {
+      const options = { nodes: [`redis://indexer:secret@${first.address}/3`], timeoutMs: 60_000 };
+      await run('ACL SETUSER indexer ~* -@json', 'SELECT 3');
+      // Keys of one slot come in their order. So large a response is sent before it is complete.
+      await call(source, 'SET', '{a}1', 'x'.repeat(2_000_000));
+      await run('JSON.SET {a}2 $ 1', 'SELECT 0');
+      const client = await connect(options);
+      const changes: Change[] = [];
+      let cursor: string | undefined;
+      const read = async () => {
+        const onRetry = (error: Error) => fail(error);
+        for await (const change of client.changes('late', {
+          cursor,
+          untilCaughtUp: true,
+          onRetry,
+        })) {
+          if (change.kind === 'cursor') cursor = change.cursor;
+          else changes.push(change);
+        }
+      };
+      try {
+        await rejects(read(), { code: 'NOT_PERMITTED', message: /json.get.*"\{a\}2"/ });
+        await run('ACL SETUSER indexer +json.get');
+        await read();
+        await client.removeConsumer('late');
+      } finally {
+        await client.close();
+      }
+      deepEqual(
+        changes.map(({ kind }) => kind),
+        ['reset', 'string', 'json'],
+      );
+    },
+  );
 
   await t.test('an import does not overwrite its own source', async (t) => {
     const { importer, exporter } = startPipe(
@@ -159,6 +198,17 @@ test('the consumers of the change feed', { ...requires('redis8'), timeout: 600_0
     await until('the temporary consumers are removed', async () => {
       return (await kvorum('consumer', 'list', '--json')).stdout === '[]\n';
     });
+  });
+
+  await t.test('both ends of a mirror name the indexes that it lacks', async (t) => {
+    await run('SELECT 4', 'FT.CREATE bikes SCHEMA color TAG', 'HSET bike color red', 'SELECT 0');
+    const from = ['--url', `${first.url}/4`, '--until-caught-up'];
+    const { exporter, importer } = startPipe(t, from, ['--url', `${second.url}/5`]);
+    for (const { code, stderr } of [await exporter.result, await importer.result]) {
+      equal(code, 0, stderr);
+      match(stderr, /Keyspace 4 has search indexes \(bikes\).*run FT.CREATE on the target/);
+      doesNotMatch(stderr, /only some keys/);
+    }
   });
 
   await t.test('the example keeps a SQLite table in step through a kill', async (t) => {

@@ -34,6 +34,8 @@ test('config check, keyspace check and start agree on a file', async (t) => {
   await writeFile(join(cwd, 'unlawful.toml'), VALID_CONFIG.replace('set-union', './first.js'));
   await writeFile(join(cwd, 'first.js'), 'export const merge = (a) => a;');
   await writeFile(join(cwd, 'locked.toml'), `password-file = "no-such-file"\n${VALID_CONFIG}`);
+  const counted = '[[keyspaces]]\nnumber = 0\nname = "default"\nn = { east = 3, west = 2 }\n';
+  await writeFile(join(cwd, 'joiner.toml'), `join = ["127.0.0.1:${port}"]\n${counted}`);
   const files = await readdir(cwd);
 
   const { code, stdout, stderr } = await runKvorum(['config', 'check', 'sound.toml'], { cwd });
@@ -48,6 +50,9 @@ test('config check, keyspace check and start agree on a file', async (t) => {
   const { nodes, settings } = JSON.parse((await runKvorum(json, { cwd })).stdout);
   deepEqual([nodes.length, nodes[0].name, nodes[0].listen], [1, 'n2', redis]);
   equal(settings.find(({ name }: { name: string }) => name === 'memory').from, 'sound.toml:1');
+
+  const joiner = await runKvorum(['config', 'check', 'joiner.toml', '--node-id', 'n9'], { cwd });
+  match(joiner.stdout, /default +5 \(east 3, west 2\)/, joiner.stderr);
 
   const withoutFile = await runKvorum(['config', 'check', '--memory', '32mb'], { cwd });
   match(withoutFile.stdout, /^memory +32mb +--memory\n\nThe configuration is valid\n$/m);

@@ -5,7 +5,7 @@
 // use three nodes only in the release suite. Only that suite combines every method with every
 // server, because the tests in src/tools/admin/import/files/ read the files of every server.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -376,6 +376,21 @@ describe('an export', () => {
     equal((await kvorum('export', path('keys.gz'))).code, 0);
     const unpacked = gunzipSync(await readFile(path('keys.gz'))).toString();
     deepEqual(unpacked.trimEnd().split('\n').toSorted(), lines);
+  });
+
+  it('names the indexes that it lacks, and warns a user who is confined to keyspaces', async () => {
+    doesNotMatch((await kvorum('export', '--no-snapshot')).stderr, /warning/);
+    equal(await connection.send('FT.CREATE', 'bikes', 'SCHEMA', 'color', 'TAG'), 'OK');
+    const { stdout, stderr, code } = await kvorum('export', path('indexed.jsonl'), '--json');
+    deepEqual([code, JSON.parse(stdout).omittedIndexes], [0, { default: ['bikes'] }]);
+    match(stderr, /Keyspace default has search indexes \(bikes\).*run FT.CREATE on the target/);
+    await connection.send('ACL', 'SETUSER', 'tenant', ...'on >x db=0 ~* +@all -@admin'.split(' '));
+    const url = `redis://tenant:x@${cluster.nodes[0]?.address}`;
+    const confined = await runKvorum(['export', '--url', url]);
+    match(confined.stderr, /may lack keyspaces other than default, because its user may not read/);
+    match(confined.stderr, /may have search indexes, but FT._LIST has failed/);
+    equal(await connection.send('FT.DROPINDEX', 'bikes'), 'OK');
+    equal(await connection.send('ACL', 'DELUSER', 'tenant'), 1);
   });
 
   it('is not mistaken for complete if it fails', async () => {

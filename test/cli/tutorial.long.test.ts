@@ -1,5 +1,5 @@
-// Runs the commands of the tutorial, three guides and the overview in a shell, as a reader would,
-// and compares their output with the pages. In the pages, `…` stands for any text.
+// Runs the commands of the tutorial and of other pages in a shell, as a reader would, and compares
+// their output with the pages. In the pages, `…` stands for any text.
 
 import { match, ok, throws } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { PROGRAM } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { escapeRegExp } from '../support/host/pinned-node.ts';
@@ -26,11 +26,16 @@ const PAGES = [
   'concepts/overview.md',
   'guides/search.md',
 ];
-const START = /^npx kvorum dev( --|$)/;
+const START = /^(npx )?kvorum dev( --|$)/;
+const NODES_MAX = 9;
 /** The commands that observe background work, so that their output needs time to settle. */
-const OBSERVATION = /^npx kvorum (status|explain|repair)|\/metrics/;
+const OBSERVATION = /^(npx )?kvorum (status|explain|repair|data-center list)|\/metrics|# after a/;
 /** Each attempt starts a process. */
 const OBSERVATION_POLLING = { everyMs: 1_000 };
+const FUNCTIONS = `
+  kvorum() { "$NODE" "$PROGRAM" "$@"; }
+  npx() { "$@"; }
+  redis-cli() { command "$REDIS_CLI" --no-raw "$@"; }`;
 
 function readPage(name: string): Promise<string> {
   return readFile(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
@@ -100,15 +105,18 @@ class Terminals {
   #localize(text: string): string {
     const [, pid = ''] = /^n2 +\S+ +\S+ +(\d+)/m.exec(this.#clusterOutput) ?? [];
     return text
-      .replace(/\b[78]00[1-4]\b/g, (port) => String(Number(port) - 7001 + this.#port))
+      .replace(/\b[78]00[1-9]\b/g, (port) => String(Number(port) - 7001 + this.#port))
       .replace('PID_OF_N2', pid);
   }
 
   async #startCluster(command: string): Promise<string> {
     await this.stopCluster();
-    const flags = [...command.split(' ').slice(3), '--port', String(this.#port)];
-    const cluster = spawn(process.execPath, [PROGRAM, 'dev', ...flags], {
+    // With exec, the signal that stops the cluster reaches it, and not only its shell.
+    const flags = `${command.replace(START, '$2')} --port ${this.#port}`;
+    const script = `${FUNCTIONS}\nexec "$NODE" "$PROGRAM" dev ${flags}`;
+    const cluster = spawn('bash', ['--norc', '-c', script], {
       cwd: this.#directory,
+      env: { ...process.env, NODE: process.execPath, PROGRAM },
       stdio: ['ignore', 'pipe', 'ignore'],
     });
     this.#cluster = cluster;
@@ -120,9 +128,8 @@ class Terminals {
 
   /** Runs one command. The tutorial's shell variable is saved in a file between commands. */
   #run(command: string): Promise<string> {
-    const script = `
-      npx() { shift; "$NODE" "$PROGRAM" "$@"; }
-      redis-cli() { command "$REDIS_CLI" --no-raw "$@"; }
+    const script = `${FUNCTIONS}
+      exec 2>&1
       SEEN=$(cat seen 2>/dev/null)
       ${command}
       echo "$SEEN" > seen`;
@@ -135,30 +142,34 @@ class Terminals {
     };
     return new Promise((resolve) => {
       const options = { cwd: this.#directory, env };
-      execFile('bash', ['--norc', '-c', script], options, (_, stdout, stderr) => {
-        resolve(stdout + stderr);
-      });
+      execFile('bash', ['--norc', '-c', script], options, (_, output) => resolve(output));
     });
+  }
+}
+
+async function followPages(t: TestContext, names: readonly string[]): Promise<void> {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-tutorial-'));
+  const terminals = new Terminals(directory, await freePorts(NODES_MAX));
+  t.after(async () => {
+    await terminals.stopCluster();
+    await rm(directory, { recursive: true });
+  });
+  for (const name of names) {
+    const steps = parseSteps(await readPage(name));
+    ok(steps.length >= 5, 'the page has commands');
+    for (const step of steps) await terminals.follow(step);
   }
 }
 
 test(
   'the tutorial, three guides and the overview print what their pages show',
   requires('redis-cli', 'curl'),
-  async (t) => {
-    const directory = await mkdtemp(join(tmpdir(), 'kvorum-tutorial-'));
-    const terminals = new Terminals(directory, await freePorts(4));
-    t.after(async () => {
-      await terminals.stopCluster();
-      await rm(directory, { recursive: true });
-    });
-    for (const name of PAGES) {
-      const steps = parseSteps(await readPage(name));
-      ok(steps.length >= 5, 'the page has commands');
-      for (const step of steps) await terminals.follow(step);
-    }
-  },
+  (t) => followPages(t, PAGES),
 );
+
+test('the procedures for data centers print what their page shows', requires('redis-cli'), (t) => {
+  return followPages(t, ['operating/data-centers.md']);
+});
 
 test('a difference in the output is detected', () => {
   match('a  b\nmore\nready\n', patternOf('a b\n…\nready\n'));

@@ -6,6 +6,7 @@ import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { splitCells } from '../../bench/page-section.ts';
 import { SHORT_COMMANDS } from '../../bench/workloads/short-commands.ts';
 import { CACHE } from '../../scripts/program.js';
 import { PROGRAM } from '../support/cluster-fixture.ts';
@@ -47,6 +48,16 @@ test('a ratio lies within the range of its rounds', requires('valkey9'), async (
   for (const [row, ratio, lowest, highest] of rows) {
     ok(Number(lowest) <= Number(ratio) && Number(ratio) <= Number(highest), row);
   }
+});
+
+test('a logged write crosses the relays in Kvorum and Valkey', requires('valkey9'), async () => {
+  const layout = ['--layouts', '1+1', '--round-trip-ms', '10', '--pipeline', '10'];
+  const stdout = await runBenchmark('distance', '--only', 'kvorum,valkey', ...layout);
+  const rows = (stdout.match(/^\| 1 \+ 1 .*/gm) ?? []).map(splitCells);
+  equal(rows.length, 6, stdout);
+  // No machine is so fast that a logged write takes less than the round trip.
+  for (const cells of rows.slice(0, 4)) ok(Number.parseFloat(`${cells[6]}`) >= 8, stdout);
+  for (const cells of rows.slice(4)) ok(Number(cells[4]) >= 1, stdout);
 });
 
 test('every application workload runs on Kvorum and Valkey', requires('valkey9'), async () => {

@@ -36,7 +36,9 @@ test('one of two data centers is killed: the other continues, and both converge'
     const key = `key-${count}`;
     const written = await kv.put(key, `value ${count}`);
     ok(written.isApplied);
-    ok((written.dataCenters.east ?? 0) >= 2, JSON.stringify(written));
+    // The west has no delay here, so both of its replicas may respond before the local neighbour.
+    const { east = 0, west = 0 } = written.dataCenters;
+    ok(east === 2 || (east === 1 && west === 2), JSON.stringify(written));
     acknowledged.set(key, `value ${count}`);
   };
 
@@ -61,6 +63,8 @@ test('one of two data centers is killed: the other continues, and both converge'
     const http = ['--url', at(cluster, 0).httpUrl];
     const { stdout } = await runKvorum(['status', ...http]);
     match(stdout, /Healthy: 4 of 4 nodes up \(east 2 of 2, west 2 of 2\)/);
+    match(stdout, /^west +2 of 2 +2 +\d +\d+ s {2}all commands$/m);
+    match(stdout, /^ {2}the loss of west would stop collections/m);
     match((await runKvorum(['explain', 'k', ...http])).stdout, /n4 in west: has n/);
     match((await runKvorum(['keyspace', 'list', ...http])).stdout, /4 \(east 2, west 2\)/);
   });
@@ -84,7 +88,8 @@ test('one of two data centers is killed: the other continues, and both converge'
 
   await t.test('the restarted data center receives the missed writes', async () => {
     await Promise.all(WEST.map((index) => cluster.restart(index)));
-    for (const index of EAST) await waitForHintDelivery(cluster, index);
+    // A node that is back early takes over the hints for its neighbours.
+    for (const index of [...EAST, ...WEST]) await waitForHintDelivery(cluster, index);
     for (const index of WEST) {
       for (const [key, value] of acknowledged) {
         const path = `/v1/keyspaces/default/keys/${key}?r=one`;

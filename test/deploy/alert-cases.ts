@@ -45,6 +45,8 @@ function casesOf(kinds: readonly ConditionKind[], alert: string, labels: Labels)
 /** The name of each case is the kind of its condition. */
 export const CONDITION_CASES: readonly AlertCase[] = [
   caseOf('stalled-leader', 'KvorumLeaderStalled', warning),
+  caseOf('data-center-away', 'KvorumDataCenterAway', critical),
+  caseOf('data-center-lag', 'KvorumDataCenterLags', warning),
   caseOf('minority', 'KvorumNodeInMinority', warning),
   caseOf('unreachable', 'KvorumNodeUnreachable', warning),
   ...casesOf(['down', 'missing-process'], 'KvorumNodeDown', warning),
@@ -66,7 +68,7 @@ export const CONDITION_CASES: readonly AlertCase[] = [
   caseOf('keyspace', 'KvorumSettingsDiffer', warning),
   ...casesOf(['other-cluster', 'copied-disk', 'lost-node'], 'KvorumForeignNode', warning),
   ...casesOf(
-    ['overloaded', 'security', 'set-aside', 'starting', 'unreported'],
+    ['overloaded', 'security', 'set-aside', 'starting', 'unfinished-restore', 'unreported'],
     'KvorumNeedsAttention',
     warning,
   ),

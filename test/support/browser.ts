@@ -81,6 +81,27 @@ export class Browser {
     return this.page.keyboard.press(key);
   }
 
+  /** Runs an action that makes the browser ask a question, answers it, and returns its kind. */
+  async answer(isAccepted: boolean, action: () => Promise<unknown>): Promise<string> {
+    const answered = this.page.waitForEvent('dialog').then(async (question) => {
+      await (isAccepted ? question.accept() : question.dismiss());
+      return question.type();
+    });
+    return (await Promise.all([answered, action()]))[0];
+  }
+
+  /** Runs `steps` while the console's writes of keys are served, and its reads of keys wait. */
+  async withReadsHeld(steps: () => Promise<void>): Promise<void> {
+    const { promise: released, resolve: release } = Promise.withResolvers<void>();
+    await this.page.route(/\/redis\/pipeline|\/keys\//, async (route, request) => {
+      const isWrite = request.method() === 'PUT' || request.postData()?.includes(btoa('EVAL'));
+      if (!isWrite) await released;
+      await route.continue();
+    });
+    await steps().finally(release);
+    await this.page.unrouteAll({ behavior: 'wait' });
+  }
+
   async close(): Promise<void> {
     await this.page.context().browser()?.close();
   }

@@ -57,6 +57,8 @@ export interface ClusterOptions extends NodeFlags {
   readonly joiningProgram?: string;
   /** The test after which the cluster is stopped. If omitted, the caller must call stop(). */
   readonly owner?: TestContext;
+  /** Called when the nodes have their ports, before any node starts. */
+  beforeStart?(nodes: readonly RunningNode[]): Promise<void>;
 }
 
 interface NodeFlags {
@@ -335,6 +337,7 @@ export async function startCluster(options: ClusterOptions): Promise<RunningClus
   };
   options.owner?.after(() => cluster.stop());
   try {
+    await options.beforeStart?.(nodes);
     await Promise.all(nodes.map((each) => each.start()));
   } catch (error) {
     await cluster.stop();

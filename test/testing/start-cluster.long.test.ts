@@ -21,6 +21,7 @@ import { until } from '../support/until.ts';
 
 /** After a pause of this length, a node rejects writes for a second. */
 const LONG_PAUSE_MS = 3_000;
+const DISTANCE_MS = 50;
 const PASSWORD = 'p@ss/word';
 const LIBRARY = import.meta.resolve('../../src/tools/testing/start-cluster.ts');
 
@@ -93,6 +94,34 @@ test('every method has taken effect when it resolves', async (t) => {
     equal(existsSync(dirname(n1.directory)), false);
     await rejects(cluster.heal(), /the cluster has been stopped/);
   });
+});
+
+test('a data center is delayed, cut off and lost', async () => {
+  await using cluster = await startCluster({
+    program: PROGRAM,
+    dataCenters: { east: 2, west: 1 },
+    delayMs: DISTANCE_MS,
+    keyspaces: [{ number: 0, name: 'default', n: { east: 2, west: 1 }, w: 'each-quorum' }],
+  });
+  const [n1, n2, n3] = cluster.nodes as readonly [ClusterNode, ClusterNode, ClusterNode];
+  const { members } = await statusOf(n1);
+  for (const nodes of [members, cluster.nodes]) {
+    equal(nodes.map(({ dataCenter }) => dataCenter).join(), 'east,east,west');
+  }
+
+  await cluster.isolate('east');
+  deepEqual(await viewsOf(n1, n2, n3), ['n1,n2', 'n1,n2', 'n3']);
+  await cluster.heal();
+  // No machine is so fast that a write returns before its round trip.
+  const startMs = performance.now();
+  equal(await send(n1.url, 'SET', 'key', 'value'), 'OK');
+  ok(performance.now() - startMs >= 2 * DISTANCE_MS, 'the distance outlasts heal()');
+
+  await cluster.lose('west');
+  deepEqual(await viewsOf(n1, n2), ['n1,n2', 'n1,n2']);
+  equal(existsSync(n3.directory), false);
+  await rejects(cluster.restart(n3), { fix: 'Name one of n1, n2, east.' });
+  await rejects(cluster.addNode({ dataCenter: 'west' }), /kvorum data-center remove west --lost/);
 });
 
 test('a preloaded module that prints does not make a node ready', async (t) => {

@@ -32,6 +32,10 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'one key is linearizable while its keyspace …',
     ],
     ['test/clients/key-races.long.test.ts', 'racing commands on one key are linearizable'],
+    [
+      'sim/tests/dynamo/replication/leases/paused-machines.test.ts',
+      'a read sees the write if the poll has reported its socket before the pause',
+    ],
   ],
   'A time to live lasts as long as it says': [
     [
@@ -64,6 +68,10 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
     ],
   ],
   'A deleted key does not come back': [
+    [
+      'sim/tests/dynamo/replication/tombstone-gc/erased-deletes.test.ts',
+      'a purge waits for the hints of fallbacks that are up',
+    ],
     [
       'sim/tests/dynamo/replication/tombstone-gc/tombstone-gc.test.ts',
       'a disk restored from before the delete does not resurrect the value',
@@ -224,10 +232,7 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'sim/tests/cluster/node/search/search.long.test.ts',
       'queries agree with a scan of the model under faults, seed …',
     ],
-    [
-      'sim/tests/cluster/node/search/queries.test.ts',
-      'a user finds, counts and deletes only the keys that its rules allow',
-    ],
+    ['sim/tests/cluster/node/search/rights.test.ts', 'hidden documents change no reply to a query'],
   ],
   'Without a majority, transactions, scripts and commands on collections fail': [
     [

@@ -27,7 +27,7 @@ export const TOP_FOLDERS = [
   'base',
 ];
 
-const HOST_SEAM = ['src/base/host/host.ts'];
+const HOST_SEAM = ['src/base/host/host.ts', 'src/base/host/clock-drift.ts'];
 const DATA_TYPES = ['src/base/data-types.ts'];
 const PACKAGE_ROOT = 'src/tools/package-root.ts';
 const USERS = ['src/parts/access/user.ts'];
@@ -67,14 +67,56 @@ const BELOW_COMMANDS = [
     (name) => `src/dynamo/protocol/${name}.ts`,
   ),
 ];
-const BELOW_REPLICATION = [...BELOW_PROTOCOL, 'src/dynamo/protocol/', 'src/dynamo/merge/merger.ts'];
+const BELOW_OBJECTS = [...BELOW_PROTOCOL, 'src/dynamo/protocol/', 'src/dynamo/merge/merger.ts'];
+const BELOW_REPLICATION = [
+  ...BELOW_OBJECTS,
+  'src/dynamo/admission/',
+  'src/dynamo/objects/',
+  'src/dynamo/local-data/',
+];
+/** The only files of replication that other folders import. */
+export const REPLICATION_API = [
+  // The node loads, constructs and observes replication.
+  'replication.ts',
+  'replication-metrics.ts',
+  'replica/replica-state.ts',
+  'replica/base-context.ts',
+  'replica/replica-context.ts',
+  'replica/context.ts',
+  // These files run requests.
+  'coordinator/coordinator.ts',
+  'coordinator/leader-path.ts',
+  'fast-path/fast-path.ts',
+  'fast-path/batched-requests.ts',
+  'fast-path/batch-responder.ts',
+  'strings/string-assembly.ts',
+  // These files change, scan and observe the local replica.
+  'replica/replica.ts',
+  'replica/copy-observers.ts',
+  'replica/written-slots.ts',
+  'replica/expiry/expiry-notifier.ts',
+  'replica/live-index/live-scan.ts',
+  // The log shares the leases of plain keys, and their way of confirming a read.
+  'replica/leases/lease-table.ts',
+  'replica/leases/grant.ts',
+  'replica/leases/held-lease.ts',
+  'fast-path/reads/client-read.ts',
+  'fast-path/reads/vouching.ts',
+  'hot-keys/hot-key-cache.ts',
+  // These files repair, migrate and load slots, and detect a disk that was rolled back.
+  'repair/repair-scheduler.ts',
+  'repair/handover.ts',
+  'transfer/table-contents.ts',
+  'transfer/table-ingestion.ts',
+  'replica/recovery/rollback-detector.ts',
+].map((name) => `src/dynamo/replication/${name}`);
 const BELOW_NODE = [
   'src/parts/search/',
   ...FILTERED_JOBS,
   ...BELOW_REPLICATION,
   ...USERS,
   ...STORAGE_API,
-  'src/dynamo/replication/',
+  ...REPLICATION_API,
   'src/log/leader/',
   'src/cluster/keyspace/',
   'src/cluster/consensus/',
@@ -86,7 +128,7 @@ const NODE_INTERFACE = [
   'src/dynamo/protocol/',
   'src/dynamo/membership/failure-detector.ts',
   'src/dynamo/replication/fast-path/batched-requests.ts',
-  'src/dynamo/replication/load/admission.ts',
+  'src/dynamo/admission/admission.ts',
   'src/dynamo/replication/replica/copy-observers.ts',
   'src/log/leader/proposals/client-queue.ts',
   'src/log/leader/proposals/proposal.ts',
@@ -97,7 +139,7 @@ const NODE_INTERFACE = [
   'src/cluster/node/control/',
   'src/cluster/node/explanation.ts',
   'src/cluster/node/feed/change-feed.ts',
-  'src/cluster/node/repair-scheduler.ts',
+  'src/dynamo/replication/repair/repair-scheduler.ts',
   'src/cluster/node/search/index-definitions.ts',
   'src/cluster/node/search/search-indexes.ts',
   'src/cluster/node/served-requests.ts',
@@ -263,13 +305,28 @@ export const LAYERS: readonly Layer[] = [
     why: 'it is pure, and only consumes and produces messages',
   },
   {
+    folder: 'src/dynamo/admission/',
+    may: [...BELOW_PROTOCOL, 'src/dynamo/protocol/'],
+    why: 'it limits and paces work without knowing what the work does',
+  },
+  {
+    folder: 'src/dynamo/objects/',
+    may: BELOW_OBJECTS,
+    why: 'its rules apply with and without a leader',
+  },
+  {
+    folder: 'src/dynamo/local-data/',
+    may: [...BELOW_OBJECTS, 'src/dynamo/objects/'],
+    why: 'it reads the storage engine of one node, and knows no other replica',
+  },
+  {
     folder: 'src/dynamo/replication/',
     may: BELOW_REPLICATION,
     why: 'it has no leaders, and uses storage only through its API',
   },
   {
     folder: 'src/log/leader/',
-    may: [...BELOW_REPLICATION, 'src/log/raft/', 'src/log/commit/', 'src/dynamo/replication/'],
+    may: [...BELOW_REPLICATION, 'src/log/raft/', 'src/log/commit/', ...REPLICATION_API],
     why: 'the replicated log stores its results as replicated keys',
   },
   {
@@ -278,7 +335,7 @@ export const LAYERS: readonly Layer[] = [
       ...BELOW_REPLICATION,
       'src/log/raft/majority.ts',
       'src/parts/rdb/', // A load builds collections from their payloads.
-      'src/dynamo/replication/',
+      ...REPLICATION_API,
       'src/log/leader/',
     ],
     why: 'work on all keys uses both the quorums and the log',
@@ -305,7 +362,13 @@ export const LAYERS: readonly Layer[] = [
   })),
   {
     folder: 'src/server/reports/',
-    may: [...BELOW_SERVING, ...SERVING_FOLDERS, 'src/server/api/', 'src/cluster/node/metrics.ts'],
+    may: [
+      ...BELOW_SERVING,
+      ...SERVING_FOLDERS,
+      'src/server/api/',
+      'src/cluster/node/metrics.ts',
+      'src/dynamo/admission/latency-histogram.ts',
+    ],
     why: 'it describes a node, and the servers present the result',
   },
   {
@@ -334,7 +397,12 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/tools/client/',
-    may: ['src/base/', 'src/base/host/network/certificate-host.ts', 'src/dynamo/ring/slot.ts'],
+    may: [
+      'src/base/',
+      'src/base/host/clock-drift.ts',
+      'src/base/host/network/certificate-host.ts',
+      'src/dynamo/ring/slot.ts',
+    ],
     why: 'it runs in other people’s programs',
   },
   {
@@ -457,6 +525,9 @@ function findLayerViolation(from: string, path: string): string | undefined {
   }
   const target = layerOf(path);
   if (target === layer) return undefined;
+  if (target?.folder === 'src/dynamo/replication/' && !REPLICATION_API.includes(path)) {
+    return `${path} is private to replication: use a file of REPLICATION_API`;
+  }
   const isAllowed = layer.may.some((may) =>
     may.endsWith('/') ? path.startsWith(may) && layerOf(may) === target : path === may,
   );

@@ -31,6 +31,7 @@ const PURE: readonly string[] = [
   'src/cluster/node/explanation.ts',
   'src/cluster/node/transport/pending-requests.ts',
   'src/cluster/node/served-requests.ts',
+  'src/cluster/node/data-centers/stopped-commands.ts',
   'src/cluster/topology/disk-room.ts',
   'src/cluster/topology/disk-trend.ts',
   'src/cluster/topology/load-trend.ts',
@@ -57,11 +58,13 @@ const PURE: readonly string[] = [
   'src/base/lists/short-lists.ts',
   'src/log/leader/write-set/object-size.ts',
   'src/log/leader/write-set/undo-log.ts',
-  'src/dynamo/replication/load/latency-quantile.ts',
+  'src/dynamo/admission/latency-quantile.ts',
   'src/dynamo/replication/quorum/response-times.ts',
   'src/dynamo/replication/quorum/read-quorum.ts',
   'src/dynamo/replication/register/',
-  'src/dynamo/replication/replica/change.ts',
+  'src/dynamo/objects/change.ts',
+  'src/dynamo/objects/expiry-rules.ts',
+  'src/dynamo/objects/watermark-rules.ts',
   'src/cluster/keyspace/snapshot/consistent-cut.ts',
   'src/dynamo/replication/quorum/write-quorum.ts',
   'src/base/glob.ts',
@@ -173,7 +176,8 @@ function impurities(file: SourceFile): Finding[] {
 }
 
 function isPureImport(path: string | undefined, isTypeOnly: boolean): boolean {
-  if (path === undefined || path.startsWith('src/base/host/')) return false;
+  if (path === undefined) return false;
+  if (path.startsWith('src/base/host/')) return path === 'src/base/host/clock-drift.ts';
   return isTypeOnly || path.startsWith('src/base/') || isPure(path);
 }
 

@@ -154,6 +154,20 @@ canary('skipped tests', skipFindings, [
   ['test/support/tools.ts', 'return { skip: reason };', false],
 ]);
 
+const REPLICATION = '../../dynamo/replication';
+
+canary('the public files of replication', layerFindings, [
+  ['src/cluster/node/a.ts', `import { A } from '${REPLICATION}/replication.ts';`, false],
+  ['src/cluster/node/a.ts', `import { A } from '${REPLICATION}/repair/comparison.ts';`, true],
+  ['src/cluster/keyspace/a.ts', `import { A } from '${REPLICATION}/replica/replica.ts';`, false],
+  ['src/cluster/keyspace/a.ts', `import { A } from '${REPLICATION}/replica/copy-writer.ts';`, true],
+  ['src/log/leader/a.ts', `import type { A } from '${REPLICATION}/replica/context.ts';`, false],
+  ['src/log/leader/a.ts', `import type { A } from '${REPLICATION}/quorum/hedger.ts';`, true],
+  ['src/log/leader/a.test.ts', `import { A } from '${REPLICATION}/quorum/hedger.ts';`, false],
+  ['src/dynamo/objects/a.ts', `import { A } from '${REPLICATION}/replica/replica.ts';`, true],
+  ['src/dynamo/replication/a.ts', "import { A } from './quorum/hedger.ts';", false],
+]);
+
 canary('layers', layerFindings, [
   ['src/server/console/a.ts', "import { a } from '../../base/data-types.ts';", true],
   ['src/server/console/a.ts', "import type { A } from '../../base/data-types.ts';", false],

@@ -1,7 +1,7 @@
 // Checks the rules of CONTRIBUTING.md that a machine can check, one test per rule. The rules are in
 // test/tidy/, and tidy-canary.test.ts shows that each reports violations.
 
-import { deepEqual, fail } from 'node:assert/strict';
+import { deepEqual, fail, ok } from 'node:assert/strict';
 import { lstatSync, readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { test } from 'node:test';
@@ -15,7 +15,7 @@ import { fileCycleFindings } from './file-cycles.ts';
 import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { GUARANTEE_TESTS } from './guarantee-tests.ts';
-import { layerFindings, TOP_FOLDERS, undeclaredPackages } from './layer-rules.ts';
+import { layerFindings, REPLICATION_API, TOP_FOLDERS, undeclaredPackages } from './layer-rules.ts';
 import { isPacked, referenceFindings } from './package-rules.ts';
 import { stalePathFindings } from './path-rules.ts';
 import { plainFormFindings } from './plain-form-rules.ts';
@@ -47,6 +47,15 @@ const texts = paths.filter((path) => TEXT.test(path)).map((path) => ({ path, tex
 const pages = texts.filter(({ path }) => path.endsWith('.md'));
 
 test('imports follow the layer rules', () => expectNone(layerFindings(files)));
+
+test('replication has at most 30 public files, and other folders import each of them', () => {
+  ok(REPLICATION_API.length <= 30, `${REPLICATION_API.length} files are public`);
+  const imported = files
+    .filter(({ path }) => /^src\/(?!dynamo\/replication\/)/.test(path) && !isTestMaterial(path))
+    .flatMap(({ imports }) => imports.map(({ path }) => path));
+  const unused = REPLICATION_API.filter((path) => !imported.includes(path));
+  deepEqual(unused, []);
+});
 
 test('src/ has the folders of the drawing, each with a README', () => {
   const folders = paths.flatMap((path) => /^src\/([^/]+)\//.exec(path)?.[1] ?? []);

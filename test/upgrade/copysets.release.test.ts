@@ -60,7 +60,7 @@ test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISI
   });
   await t.test('a node of 0.2.0 cannot join the converted cluster', async () => {
     await rejects(cluster.join());
-    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0\.6\.0/);
+    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0\.7\.0/);
     await untilMembersAre(first, NAMES);
   });
 });

@@ -4,11 +4,13 @@
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { TestContext } from 'node:test';
 import {
   PROGRAM,
   type RunningCluster,
   type RunningNode,
   runKvorum,
+  startCluster,
 } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { call } from '../support/sample-collections.ts';
@@ -61,6 +63,25 @@ export async function checkFeaturesWork(cluster: RunningCluster): Promise<void> 
   deepEqual(found, [1, 'gated:1', ['$', DOCUMENT]]);
   doesNotMatch(await importKey(cluster, IMPORTED_AFTER), /key by key/);
   await until('reads are local', async () => (await countLocalReads(writer)) > 0);
+}
+
+/** Needs the cluster after checkFeaturesWork(), and the program of the previous release. */
+export async function checkRestoreOfDocuments(
+  cluster: RunningCluster,
+  { owner, program }: { readonly owner: TestContext; readonly program: string },
+): Promise<void> {
+  const location = join(cluster.directory, 'backup');
+  const source = cluster.nodes[0] as RunningNode;
+  equal(await run(source, ['SET', 'plain', 'value']), 'OK');
+  equal((await runKvorum(['backup', location, '--url', source.url])).code, 0);
+  const old = (await startCluster({ nodes: 1, owner, program })).nodes[0] as RunningNode;
+  const args = ['restore', location, '--url', old.url];
+  match((await runKvorum(args, { program })).stderr, /NEWER_FORMAT/);
+  match((await runKvorum(args)).stderr, /needs release 0\.6\.0 for keys.*NOT_UPGRADED/s);
+  equal(await run(old, ['DBSIZE']), 0);
+  const { code, stderr } = await runKvorum([...args, '--match', 'plain']);
+  equal(code, 0, stderr);
+  equal(await run(old, ['GET', 'plain']), 'value');
 }
 
 /** Reads a key that no other client uses, and returns the local reads since the node's start. */

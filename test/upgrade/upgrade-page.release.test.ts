@@ -73,7 +73,7 @@ test('the upgrade page, on a cluster of the previous release', TOOLS, async (t) 
     await serveDuring(t, admin, () => admin.run(LOOP + UPGRADE + UPGRADE_ADMIN));
     const login = '--cacert cluster/ca.pem -u default:$(cat cluster/password)';
     for (const host of HOSTS) {
-      await untilPrinted(admin, `curl ${login} https://${host}:8001/v1/topology`, /"release":6/);
+      await untilPrinted(admin, `curl ${login} https://${host}:8001/v1/topology`, /"release":7/);
     }
     await untilHealthy(admin, HOSTS.length);
     await untilPrinted(admin, 'curl -s 127.0.0.1:9090/api/v1/rules', /kvorum_condition/);

@@ -19,7 +19,12 @@ import { installLibraries } from '../support/install-libraries.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
-import { checkFeaturesAreRefused, checkFeaturesWork, GATED_KEYSPACES } from './gated-features.ts';
+import {
+  checkFeaturesAreRefused,
+  checkFeaturesWork,
+  checkRestoreOfDocuments,
+  GATED_KEYSPACES,
+} from './gated-features.ts';
 import { LargeString } from './large-strings.ts';
 import {
   checkMixedCommands,
@@ -114,9 +119,12 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     for (const node of [0, 1]) equal(await readRelease(cluster, node), 5);
     await upgrade(2);
     for (const node of ALL) {
-      await until('the release is recorded', async () => (await readRelease(cluster, node)) === 6);
+      await until('the release is recorded', async () => (await readRelease(cluster, node)) === 7);
     }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
+  });
+  await t.test('the next backup is a snapshot', async () => {
+    doesNotMatch(await copyCluster(cluster, 'backup', 1), /warning/);
   });
   await t.test('documents, indexes, loads and leases work', () => checkFeaturesWork(cluster));
   await t.test('the settings of the size limit have survived the upgrade', () => {
@@ -124,9 +132,6 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   });
   await t.test('a scan that spans the upgrade returns each key once', () => scan.finish());
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
-  await t.test('the next backup is a snapshot', async () => {
-    doesNotMatch(await copyCluster(cluster, 'backup', 1), /warning/);
-  });
   const restoreArgs = ({ nodes }: RunningCluster) => {
     const { url } = nodes[0] as RunningNode;
     const location = join(cluster.directory, 'backup');
@@ -150,9 +155,12 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
       match((await runKvorum([...args, ...options])).stderr, /--match.*NOT_UPGRADED/s);
     }
   });
+  await t.test('neither program restores a document into the previous release', (t) => {
+    return checkRestoreOfDocuments(cluster, { program, owner: t });
+  });
   await t.test('a node of the previous release can neither join nor return', async () => {
     await rejects(cluster.join());
-    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.6.0/);
+    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.7.0/);
     const downgraded = cluster.nodes[2] as RunningNode;
     await cluster.kill(2, 'SIGTERM');
     downgraded.program = program;

@@ -199,6 +199,17 @@ export function marksOf({ raft }: Member, process = raft): number[] {
   return markedEntriesOf(process).map(({ position }) => position);
 }
 
+/** Returns the fewest followers that must check an entry before the core lets it be offered. */
+function findCheckers(member: Member): number[] | undefined {
+  const { id, self } = member.raft;
+  const followers = id.members.filter((each) => each !== self);
+  for (let count = 0; count < followers.length - 1; count++) {
+    const checkers = followers.slice(0, count);
+    if (mayOffer(member.raft, viewOf(member), checkers)) return checkers;
+  }
+  return undefined;
+}
+
 /** Whether the event can happen to the member, and would change something. */
 export function isPossible(member: Member, kind: PlainKind): boolean {
   const { applying, durable, raft, snapshot, syncs, written } = member;
@@ -221,7 +232,7 @@ export function isPossible(member: Member, kind: PlainKind): boolean {
     case 'propose':
       return mayExecute(raft) && raft.leader?.offered === undefined;
     case 'offer':
-      return mayOffer(raft, viewOf(member));
+      return findCheckers(member) !== undefined;
     case 'diverge':
       return raft.leader === undefined && !member.hasDiverged;
     case 'tick':
@@ -305,14 +316,8 @@ class Driver {
         const entry = { position: lastOf(member.raft.log) + 1, epoch: 0, items };
         return this.#step({ kind: 'propose', entry });
       }
-      case 'offer': {
-        const previous = lastOf(member.raft.log);
-        const entry = { position: previous + 1, epoch: 0, items: SMALL_ITEMS };
-        this.decisions.push({ kind: 'offer', position: entry.position, previous });
-        member.hasDiverged = false;
-        this.#check(entry);
-        return this.#step({ kind: 'offer', entry, check: { items: SMALL_ITEMS, expiresAt: 0 } });
-      }
+      case 'offer':
+        return this.#offer();
       case 'diverge':
         member.hasDiverged = true;
         return;
@@ -367,6 +372,19 @@ class Driver {
       member.grant = undefined;
       this.#step({ kind: 'tick', pace: 'fast' });
     }
+  }
+
+  #offer(): void {
+    const { decisions, member } = this;
+    const previous = lastOf(member.raft.log);
+    const position = previous + 1;
+    const entry = { position, epoch: 0, items: SMALL_ITEMS };
+    const checkers = findCheckers(member) as number[];
+    decisions.push({ kind: 'offer', position, previous });
+    for (const checker of checkers) decisions.push({ kind: 'check', position, member: checker });
+    member.hasDiverged = false;
+    this.#check(entry);
+    this.#step({ kind: 'offer', entry, checkers, check: { items: SMALL_ITEMS, expiresAt: 0 } });
   }
 
   /** A repeated offer may pass a check that it has failed, as when a key has been loaded since. */

@@ -84,15 +84,15 @@ export const ORACLES = {
     return isHeld ? undefined : `only a minority has ${formatPosition(last)}`;
   },
 
-  /** A later leader may commit any entry of any log, so a majority must have checked it. */
+  /** A later leader may commit any entry of any log, so its check must meet every majority. */
   'logged unchecked': ({ history, members }) => {
     const wrong = members.find(({ raft: { log } }) => {
       return log.entries.some(({ position }) => {
         const checkers = history.checks[position];
-        return checkers && !isMajority(members, ({ raft }) => checkers.includes(raft.self));
+        return checkers && isMajority(members, ({ raft }) => !checkers.includes(raft.self));
       });
     });
-    return wrong && `${nameOf(wrong)} has an entry that only a minority has checked`;
+    return wrong && `${nameOf(wrong)} has an entry that a majority has not checked`;
   },
 
   /** Only committed entries become objects. */

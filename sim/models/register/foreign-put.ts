@@ -2,8 +2,8 @@
 // fallback, or a new primary during a migration. It reads a quorum, and then writes to all three.
 
 import { EMPTY_OBJECT, latestOf } from '../../../src/dynamo/causality/siblings.ts';
+import { nextObject, replacement } from '../../../src/dynamo/objects/next-object.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
-import { nextObject, replacement } from '../../../src/dynamo/replication/replica/next-object.ts';
 import type { KeyCommand } from '../../../test/support/key-races/key-history.ts';
 import {
   type Cluster,

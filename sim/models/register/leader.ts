@@ -8,13 +8,13 @@ import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/dynamo/causalit
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import type { WriteOrder } from '../../../src/dynamo/causality/successor.ts';
 import { descends } from '../../../src/dynamo/causality/version-vector.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
-import { judgeRun } from '../../../src/dynamo/replication/register/expiry-rules.ts';
+import { judgeRun } from '../../../src/dynamo/objects/expiry-rules.ts';
 import {
   type DecidedWrite,
   nextObject,
   replacement,
-} from '../../../src/dynamo/replication/replica/next-object.ts';
+} from '../../../src/dynamo/objects/next-object.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import type { KeyCommand, KeyReply } from '../../../test/support/key-races/key-history.ts';
 import { type Cluster, send, type Task, waitUntil } from './cluster.ts';
 import { expiryOf, type ModelNode, merge } from './node.ts';

@@ -1,12 +1,12 @@
 // The rules of leases in the model, and a canary for each of them. The functions and the durations
 // are those of the product. A flag stands for a step that the product takes in replication/leases/.
 
+import { keepsLease } from '../../../src/dynamo/replication/register/change-source.ts';
 import {
   chooseFirstReceivers,
   HONORED_MS,
   isLeaseRunning,
   isNearExpiry,
-  keepsLease,
   LEASE_MS,
   mayAnswerAlone,
 } from '../../../src/dynamo/replication/register/lease-rules.ts';

@@ -6,7 +6,7 @@
 // Leases have clocks of their own here, so a lease can outlast any number of the model's ticks.
 
 import { subsumes } from '../../../src/dynamo/causality/siblings.ts';
-import type { ChangeSource } from '../../../src/dynamo/replication/register/lease-rules.ts';
+import type { ChangeSource } from '../../../src/dynamo/replication/register/change-source.ts';
 import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
 import { expiryOf, type Leases, type ModelNode } from './node.ts';
 

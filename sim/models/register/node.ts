@@ -5,12 +5,9 @@ import { actorOf, type Dot } from '../../../src/dynamo/causality/dot.ts';
 import { type HybridTime, limitLag, tick } from '../../../src/dynamo/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import { EXPIRY_MARK_MS, mayBeExtended } from '../../../src/dynamo/objects/expiry-rules.ts';
 import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
-import {
-  EXPIRY_MARK_MS,
-  mayBeExtended,
-} from '../../../src/dynamo/replication/register/expiry-rules.ts';
-import type { ChangeSource } from '../../../src/dynamo/replication/register/lease-rules.ts';
+import type { ChangeSource } from '../../../src/dynamo/replication/register/change-source.ts';
 import { mayVouch } from '../../../src/dynamo/replication/register/read-rules.ts';
 import type { Rules } from './rules.ts';
 

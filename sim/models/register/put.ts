@@ -4,6 +4,7 @@ import { ok } from 'node:assert/strict';
 import type { HybridTime } from '../../../src/dynamo/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import { nextObject, replacement } from '../../../src/dynamo/objects/next-object.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import { fromAny } from '../../../src/dynamo/protocol/quorum-requirement.ts';
 import {
@@ -13,7 +14,6 @@ import {
   judgePut,
   type Verdict,
 } from '../../../src/dynamo/replication/register/put-rules.ts';
-import { nextObject, replacement } from '../../../src/dynamo/replication/replica/next-object.ts';
 import type { KeyCommand } from '../../../test/support/key-races/key-history.ts';
 import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
 import type { ModelNode, Put } from './node.ts';

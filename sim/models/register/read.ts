@@ -3,7 +3,7 @@
 
 import { EMPTY_OBJECT, subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
-import { judgeObject } from '../../../src/dynamo/replication/register/expiry-rules.ts';
+import { judgeObject } from '../../../src/dynamo/objects/expiry-rules.ts';
 import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
 import { type ModelNode, merge, readValue } from './node.ts';
 

@@ -8,11 +8,8 @@ import {
 } from '../../../src/cluster/node/time/cluster-time.ts';
 import { subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import { mayConfirmRun, needsExpiryMark } from '../../../src/dynamo/objects/expiry-rules.ts';
 import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
-import {
-  mayConfirmRun,
-  needsExpiryMark,
-} from '../../../src/dynamo/replication/register/expiry-rules.ts';
 import { ACCEPTED, decidePut } from '../../../src/dynamo/replication/register/put-rules.ts';
 import { LEASE_RULES } from './lease-canaries.ts';
 

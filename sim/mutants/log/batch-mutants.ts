@@ -16,14 +16,14 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica confirms a batch before its deferred items are stored',
     file: 'src/dynamo/replication/fast-path/batch-responder.ts',
-    text: 'return storing.loading.then(() => this.#replyWhenKept(storing));',
-    becomes: 'return this.#replyWhenKept(storing);',
+    text: 'return storing.loading.then(() => this.#replyWhenVisible(storing));',
+    becomes: 'return this.#replyWhenVisible(storing);',
   },
   {
     name: 'a replica confirms a batch before it is durable',
     file: 'src/dynamo/replication/fast-path/batch-responder.ts',
-    text: 'return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);',
-    becomes: 'durable?.catch(() => {});\n    return ALL_STORED;',
+    text: 'ready === undefined ? ALL_STORED : ready.then(() => ALL_STORED)',
+    becomes: '(ready?.catch(() => {}), ALL_STORED)',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
     load: { ...MANY_PIPELINES, inspectionChance: 0.1 },
   },

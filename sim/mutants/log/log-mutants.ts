@@ -60,8 +60,8 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a read does not wait for the write that it shows',
     file: 'src/log/leader/leadership/logged-batches.ts',
-    text: 'this.#batches = appendTo(this.#batches, {\n      position,',
-    becomes: "this.#batches[marker ? 'push' : 'unshift']({ position: marker ? position : 0,",
+    text: 'marker === undefined && this.#mayOvertake(batch)',
+    becomes: 'marker === undefined',
   },
   {
     name: 'canary: a logged write is ordered by the present time',

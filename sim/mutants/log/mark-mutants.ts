@@ -24,7 +24,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica reports the version of a marked key',
-    file: 'src/cluster/node/transport/responder.ts',
+    file: 'src/dynamo/replication/replication-responder.ts',
     text: 'return replica.marks.whenApplied(request, {',
     becomes: 'return void ({}, {',
   },
@@ -36,7 +36,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica stores a write of a marked key at once',
-    file: 'src/cluster/node/transport/responder.ts',
+    file: 'src/dynamo/replication/copy-responder.ts',
     text: 'replica.marks.whenApplied(request, { sender, isWrite: true, passesIntents })',
     becomes: 'undefined',
   },

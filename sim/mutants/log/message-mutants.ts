@@ -13,6 +13,30 @@ export const MESSAGE_MUTANTS: readonly Mutant[] = [
     becomes: 'true',
   },
   {
+    name: 'a computed command of a script counts as not publishing',
+    file: 'src/redis/commands/scripts/script-channels.ts',
+    text: 'name.startsWith(text.toLowerCase())',
+    becomes: 'false',
+  },
+  {
+    name: 'a script that passes redis.call on counts as not publishing',
+    file: 'src/redis/commands/scripts/script-channels.ts',
+    text: 'if (api === undefined) return ANY_CALL;',
+    becomes: 'if (api === undefined) return [];',
+  },
+  {
+    name: 'an unknown script counts as not publishing',
+    file: 'src/redis/routing/publishing-commands.ts',
+    text: 'if (script === undefined) return ALL_TOPICS;',
+    becomes: 'if (script === undefined) return NO_TOPICS;',
+  },
+  {
+    name: 'a repeated call announces the channels of a replaced library',
+    file: 'src/redis/routing/leader-call.ts',
+    text: 'this.topics = findExpectedTopics(this.call, this.#work);',
+    becomes: '',
+  },
+  {
     name: 'a confirmation does not wait for a plain write',
     file: 'src/redis/routing/publishing-commands.ts',
     text: 'publisher.openCommands.open(command);',

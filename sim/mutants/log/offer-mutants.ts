@@ -28,8 +28,8 @@ export const OFFER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a group of five gets offers',
     file: CORE,
-    text: 'leader?.followers.length !== 2',
-    becomes: 'leader === undefined',
+    text: 'checkers.length + 2 < intersectingCountOf(id.members)',
+    becomes: 'false',
   },
   {
     name: 'a withdrawal takes the position of the offered entry',

@@ -18,8 +18,8 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a command behind SELECT gets the order of the previous keyspace',
     file: 'src/server/resp/connection/pipeline.ts',
-    text: 'this.#selecting === undefined ? this.#window : 1',
-    becomes: 'this.#window',
+    text: 'this.#selecting === undefined ? window : 1',
+    becomes: 'window',
   },
   {
     name: 'MGET trusts reads of different instants',

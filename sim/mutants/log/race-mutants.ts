@@ -5,7 +5,7 @@ import type { Mutant } from '../mutant.ts';
 
 const SUCCESSOR = 'src/dynamo/causality/successor.ts';
 const FLUSH = 'src/cluster/keyspace/flush/flush-keyspace.ts';
-const CHANGE = 'src/dynamo/replication/replica/change.ts';
+const CHANGE = 'src/dynamo/objects/change.ts';
 
 export const RACE_MUTANTS: readonly Mutant[] = [
   {
@@ -41,7 +41,7 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a key that was deleted and purged counts as unchanged',
     file: CHANGE,
-    text: 'if (siblings.length === 0) return context.length === 0 || descends(context, known);',
+    text: 'if (siblings.length === 0) return descends(context, known);',
     becomes: '',
   },
   {

@@ -17,6 +17,18 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a count does not wait for an intent',
+    file: 'src/cluster/keyspace/listing/key-counts.ts',
+    text: 'if (!keepsCount) await marks.whenApplied(at, { sender });',
+    becomes: '',
+  },
+  {
+    name: 'an expiry is reported beside an old intent',
+    file: 'src/dynamo/replication/replica/expiry/undecided-expiries.ts',
+    text: 'return !this.#replica.marks.hasIntent(expiry);',
+    becomes: 'return true;',
+  },
+  {
     name: 'an intent holds every key with the same hash',
     file: 'src/dynamo/replication/replica/key-marks.ts',
     text: " && (mark.kind === 'entry' || hasKey(mark, key))",

@@ -18,8 +18,26 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'the feed lists changes without waiting for marked keys',
     file: 'src/cluster/node/feed/feed-member.ts',
-    text: 'await replica.marks.whenAllApplied(keyspace, { sender });\n    const state =',
-    becomes: 'const state =',
+    text: 'await marks.listUnappliedKeys(request.keyspace, { sender })',
+    becomes: '[]',
+  },
+  {
+    name: 'the feed does not list the keys of an open intent',
+    file: 'src/cluster/node/feed/local-changes.ts',
+    text: 'unapplied.filter(isWanted)',
+    becomes: '[]',
+  },
+  {
+    name: 'the feed reads a key without the write of an old intent',
+    file: 'src/cluster/node/feed/feed-member.ts',
+    text: '{ sender, needsMajority: true }',
+    becomes: '{ sender, needsMajority: true, mayMissIntents: true }',
+  },
+  {
+    name: 'the feed passes over an entry on a replica that sees no majority',
+    file: 'src/cluster/node/feed/feed-member.ts',
+    text: '{ sender, needsMajority: true }',
+    becomes: '{ sender }',
   },
   {
     name: 'the feed ignores a flush',

@@ -34,7 +34,7 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a fallback confirms a batch of hints before it is durable',
     file: 'src/dynamo/replication/fast-path/store-hints.ts',
-    text: '    await replica.whenKept(configured, merged);\n',
+    text: '    await replica.whenVisible(configured, merged);\n',
     becomes: '',
     nodes: 6,
   },

@@ -69,14 +69,14 @@ export const LOAD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'canary: a table wakes no blocked client',
-    file: INGESTION,
-    text: 'replica.observers.listeners.notifySlot(at);',
+    file: 'src/dynamo/replication/replica/copy-observers.ts',
+    text: 'this.listeners.notifySlot(at);',
     becomes: '',
   },
   {
     name: 'canary: a load invalidates no cache',
-    file: 'src/cluster/keyspace/load/load-replica.ts',
-    text: 'if (!arePages) replica.observers.onChange?.(undefined);',
+    file: 'src/dynamo/replication/replica/copy-observers.ts',
+    text: " || source === 'load'",
     becomes: '',
   },
   {

@@ -6,7 +6,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one copy less than W is enough',
     file: 'src/dynamo/replication/quorum/write-quorum.ts',
-    text: 'isReached &&= this.#count(clause, isDurable) >= clause.needed;',
+    text: 'isReached &&= this.#isMet(clause, isDurable);',
     becomes: 'isReached &&= this.#count(clause, isDurable) >= clause.needed - 1;',
   },
   {
@@ -41,10 +41,10 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica confirms before its copy is durable',
-    file: 'src/cluster/node/transport/responder.ts',
-    text: 'return thenOrNow(kept, (): Reply =>',
+    file: 'src/dynamo/replication/copy-responder.ts',
+    text: 'return thenOrNow(visible, (): Reply =>',
     becomes:
-      'Promise.resolve(kept).catch(() => {});\n      return thenOrNow(undefined, (): Reply =>',
+      'Promise.resolve(visible).catch(() => {});\n      return thenOrNow(undefined, (): Reply =>',
   },
   {
     name: 'the log confirms before it has synced',
@@ -55,7 +55,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read returns a value that is not durable',
     file: 'src/dynamo/replication/replica/replica.ts',
-    text: 'if (stored.sequence <= this.#engine.durableSequence()) return stored.value;',
+    text: 'if (stored.sequence <= engine.durableSequence()) return stored.value;',
     becomes: 'if (stored.sequence > 0) return stored.value;',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
   },
@@ -80,7 +80,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write is carried out after its deadline',
     file: 'src/dynamo/replication/replica/replica.ts',
-    text: 'if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;',
+    text: 'if (clock.monotonicMs() >= deadlineMs) return TOO_LATE;',
     becomes: '',
   },
   {

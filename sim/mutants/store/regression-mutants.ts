@@ -39,7 +39,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node forgets a purged delete when it drops the empty slot for damage',
     file: CORRUPTION_REPAIR,
-    text: "if (how === 'giveUp' || !isEmpty) watermarks.lower(",
+    text: "if (source === 'release' || !isEmpty) watermarks.lower(",
     becomes: 'watermarks.lower(',
   },
 ];

@@ -45,7 +45,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a tombstone is purged although no watermark covers it',
-    file: 'src/dynamo/replication/replica/purge-watermarks.ts',
+    file: 'src/dynamo/objects/watermark-rules.ts',
     text: 'return deadFrom(object) <= nowMs && isCoveredByWatermark(object.context, watermark);',
     becomes: 'return deadFrom(object) <= nowMs;',
     faultProfile: ['hasSlowNetwork', 'hasClogs'],
@@ -56,6 +56,18 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     file: 'src/dynamo/replication/tombstone-gc/purge.ts',
     text: 'await new BaselineComparison(this.#dependencies, keyspace, others).run(slots);',
     becomes: 'new Set(slots);',
+  },
+  {
+    name: 'a purge does not ask the fallbacks for their hints',
+    file: 'src/dynamo/replication/tombstone-gc/purge.ts',
+    text: 'slots.filter((slot) => !inDoubt.has(slot))',
+    becomes: '[...slots]',
+  },
+  {
+    name: 'a purge takes silent fallbacks for empty',
+    file: 'src/dynamo/replication/tombstone-gc/fallback-survey.ts',
+    text: 'view.isPresent(member) && ',
+    becomes: 'view.isAlive(member) && ',
   },
   {
     name: 'a restart forgets purge watermarks',

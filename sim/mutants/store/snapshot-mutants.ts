@@ -21,7 +21,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'plain writes go on while a snapshot is taken',
-    file: 'src/dynamo/replication/load/admission.ts',
+    file: 'src/dynamo/admission/admission.ts',
     text: "(kind === 'write' && this.#writePause !== undefined)",
     becomes: '(false)',
   },

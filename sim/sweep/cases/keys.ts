@@ -1,6 +1,6 @@
 // The sweep's cases for commands on keys of any type, and on whole databases.
 
-import { constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
+import { atLeast, constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
 
 const STRINGS = 'MSET {@k# %#}';
 const HASH = 'HSET @k {%# v}';
@@ -81,8 +81,9 @@ export const KEY_CASES: readonly SweepCase[] = [
     `${DATABASE} | SWAPDB 0 1; SWAPDB 0 1 => OK`,
     // The first listing sorts the new keys of the slot.
     `${SLOT}; KEYS * | SCAN 0 => $tag@k…`,
-    `${SLOT}; KEYS * | RANDOMKEY => $tag@k…`,
     `${SLOT} | CLUSTER COUNTKEYSINSLOT 15495 => $n`,
     `${SLOT} | INCR $tag@counter => 1`,
   ),
+  // A sample has about a thousand keys, and so covers a smaller slot completely.
+  ...atLeast(5_000, constant('stored keys', `${SLOT}; KEYS * | RANDOMKEY => $tag@k…`)),
 ];

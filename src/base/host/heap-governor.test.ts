@@ -17,8 +17,14 @@ const SHARING_PROGRAM = fileURLToPath(
   new URL('../../../test/support/host/test-shared-memory.ts', import.meta.url),
 );
 
+/** Returns the peak of five runs, because the timing of V8's threads varies a peak by half. */
 async function measureGrowthMib(mode: string): Promise<number> {
-  return Number((await promisify(execFile)(process.execPath, [PROGRAM, mode])).stdout);
+  let peakMib = 0;
+  for (let run = 0; run < 5; run++) {
+    const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, mode]);
+    peakMib = Math.max(peakMib, Number(stdout));
+  }
+  return peakMib;
 }
 
 test('the heap governor frees unused buffers sooner than V8 does on its own', async () => {

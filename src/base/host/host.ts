@@ -4,6 +4,7 @@
 // virtual time, determined by one seed. Code outside host/ and the servers must not use Date,
 // Math.random, timers, node:fs or node:net; the tidy test checks this.
 
+import { KvorumError, messageOf } from '../errors.ts';
 import type { Address } from '../ids.ts';
 import type { LinkFault } from '../link-fault.ts';
 
@@ -66,6 +67,13 @@ export interface Clock {
    * handled, and never synchronously. Use it for work that is cheaper in batches.
    */
   atTickEnd(run: () => void): void;
+  /**
+   * Calls `run` once when the sockets that this tick's poll has reported are read. It costs no
+   * system call, and precedes the callbacks of atTickEnd(), so their work can include its work.
+   */
+  afterPoll(run: () => void): void;
+  /** Like afterPoll(), for a poll that begins after this call. That poll does not block. */
+  afterNextPoll(run: () => void): void;
   /**
    * Calls `run` once when no promise job is left, before any further timer or input is handled. Use
    * it to measure asynchronous code.
@@ -187,6 +195,11 @@ export interface Receiver {
    * lost. `fault` has the cause, if that is known.
    */
   onLost(peer: Address, fault?: LinkFault): void;
+  /**
+   * Called when a connection that `peer` has opened ends, in the tick that reads its end. Frames
+   * from there may be lost.
+   */
+  onHangUp?(peer: Address): void;
 }
 
 /** The other end of a connection, for log lines. */
@@ -205,6 +218,8 @@ export interface Endpoint {
    * into one frame.
    */
   send(to: Address, frame: Uint8Array, channel?: Channel): void;
+  /** Opens the connection unless it is open, so that a later frame needs no handshake. */
+  connect(to: Address, channel: Channel): void;
   /**
    * Called repeatedly while `peer` does not respond on `channel`. Closes the connection if it has
    * been open for `forMs` milliseconds, and drops the frames on it; the next frame opens a new
@@ -218,9 +233,11 @@ export interface Endpoint {
 
 /**
  * Each channel has its own connection, so its frames do not wait for those of other channels.
- * The default is `data`. `probe` is used only to test a doubted link, and never causes onLost.
+ * The default is `data`. `probe` is used only to test a doubted link. `revocation` is idle until a
+ * lease ends, so TCP does not hold its frame back behind unacknowledged frames. These two channels
+ * never cause onLost.
  */
-export type Channel = 'data' | 'gossip' | 'probe';
+export type Channel = 'data' | 'gossip' | 'probe' | 'revocation';
 
 /** Maximum frame size in bytes. Sending a larger frame is a bug. */
 export const FRAME_BYTES_MAX = 24 * 1024 * 1024;
@@ -241,6 +258,16 @@ export interface Log {
   info(event: string, fields?: LogFields): void;
   /** Logs a line for troubleshooting, which is written only at the log level `debug`. */
   debug(event: string, fields?: LogFields): void;
+}
+
+/**
+ * For a `catch` that turns every failure into the same outcome. An expected failure is a
+ * KvorumError, so anything else is a bug, which the outcome alone would hide.
+ */
+export function logIfBug(log: Log, event: string, error: unknown): void {
+  if (error instanceof KvorumError) return;
+  const stack = error instanceof Error ? error.stack : undefined;
+  log.error(event, { why: messageOf(error), stack });
 }
 
 /**

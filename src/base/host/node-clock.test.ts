@@ -1,5 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { clockContract } from '../../../test/support/host/clock.contract.ts';
 import { nodeClock } from './node-clock.ts';
@@ -92,4 +94,34 @@ test('a nested tick-end callback runs immediately, but only two levels deep', as
     });
   });
   deepEqual(order, ['route', 'batch', 'frame', 'next tick', 'again']);
+});
+
+test('afterPoll shares the end of its tick, and afterNextPoll follows more input', async (t) => {
+  const clock = nodeClock();
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const sender = connect((server.address() as AddressInfo).port, '127.0.0.1').setNoDelay();
+  const [[receiver]] = await Promise.all([once(server, 'connection'), once(sender, 'connect')]);
+  t.after(() => {
+    sender.destroy();
+    server.close();
+  });
+  const order: string[] = [];
+  const { promise, resolve } = Promise.withResolvers<void>();
+  receiver.on('data', (chunk: Buffer) => order.push(String(chunk)));
+  receiver.once('data', () => {
+    sender.write('second');
+    clock.atTickEnd(() => order.push('tick end'));
+    clock.afterPoll(() => {
+      order.push('poll');
+      clock.atTickEnd(() => order.push('its work'));
+    });
+    clock.afterNextPoll(() => {
+      order.push('next poll');
+      resolve();
+    });
+  });
+  sender.write('first');
+  await promise;
+  deepEqual(order, ['first', 'poll', 'tick end', 'its work', 'second', 'next poll']);
 });

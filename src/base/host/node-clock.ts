@@ -40,6 +40,11 @@ export function nodeClock(): Clock {
     about: (ms, run) =>
       ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinTimer(timers, ms, run),
     atTickEnd,
+    afterPoll,
+    afterNextPoll(run) {
+      scheduleTickEnd();
+      nextPollCallbacks.add(run);
+    },
     // Node.js runs all promise jobs before a callback that one of them has passed to nextTick().
     afterPromiseJobs: (run) => queueMicrotask(() => process.nextTick(run)),
   };
@@ -90,12 +95,37 @@ function microsecondWallClock(): () => number {
 const tickEndCallbacks = new WorkList<() => void>();
 /** The callbacks that the running tick-end callbacks have scheduled. */
 const nestedCallbacks = new WorkList<() => void>();
+/** The callbacks that precede those of the next end of a tick, and of the end after that. */
+const pollCallbacks = new WorkList<() => void>();
+const nextPollCallbacks = new WorkList<() => void>();
+let isTickEndScheduled = false;
 let isEndingTick = false;
 
-function atTickEnd(run: () => void): void {
+function scheduleTickEnd(): void {
   // setImmediate runs right after the sockets have been read, so it adds no delay.
-  if (!isEndingTick && tickEndCallbacks.isEmpty) setImmediate(endTick);
+  if (!isTickEndScheduled) setImmediate(endTick);
+  isTickEndScheduled = true;
+}
+
+function atTickEnd(run: () => void): void {
+  if (!isEndingTick) scheduleTickEnd();
   (isEndingTick ? nestedCallbacks : tickEndCallbacks).add(run);
+}
+
+function afterPoll(run: () => void): void {
+  scheduleTickEnd();
+  pollCallbacks.add(run);
+}
+
+/** The tick-end callbacks that these callbacks schedule still belong to this tick. */
+function endPoll(): void {
+  try {
+    if (!pollCallbacks.isEmpty) pollCallbacks.drain(call);
+  } finally {
+    isTickEndScheduled = false;
+  }
+  if (!nextPollCallbacks.isEmpty) nextPollCallbacks.drain(afterPoll);
+  if (!pollCallbacks.isEmpty) scheduleTickEnd();
 }
 
 /**
@@ -107,6 +137,7 @@ function atTickEnd(run: () => void): void {
  * others, which is how the frames and the sync of a tick come to include all of its work.
  */
 function endTick(): void {
+  endPoll();
   isEndingTick = true;
   try {
     tickEndCallbacks.drain(call);

@@ -21,6 +21,7 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { Random } from '../../base/host/host.ts';
 import type { Slot } from '../../base/ids.ts';
+import type { NodeEngine, RecordKey, RecordPut } from '../../dynamo/local-data/node-engine.ts';
 import { PURGE_KEYSPACE } from '../../dynamo/protocol/keyspace.ts';
 import {
   ACCEPTED,
@@ -31,8 +32,6 @@ import {
   type ConsensusRequest,
   type Decision,
 } from '../../dynamo/protocol/messages/consensus-messages.ts';
-import type { Engine } from '../../parts/storage/engine.ts';
-import type { EngineKey, Put } from '../../parts/storage/engine-key.ts';
 
 /**
  * The disk id of the first epoch's voters, which come from the configuration rather than from a
@@ -56,7 +55,7 @@ const NO_VOTE: Vote = {
   accepted: undefined,
 };
 
-type VoteStore = Pick<Engine, 'get' | 'write'>;
+type VoteStore = Pick<NodeEngine, 'get' | 'write'>;
 
 /** The topology decisions known to the voter's node. */
 export interface KnownDecisions {
@@ -176,7 +175,7 @@ function notReady(epoch: number): KvorumError {
  * Loads the stored vote. Returns undefined if it is missing or corrupt, and otherwise rejects like
  * Engine.get.
  */
-export async function loadVote(engine: Pick<Engine, 'get'>): Promise<Vote | undefined> {
+export async function loadVote(engine: Pick<NodeEngine, 'get'>): Promise<Vote | undefined> {
   try {
     const stored = await engine.get(VOTE_KEY);
     return stored && readVote(stored.value);
@@ -199,9 +198,9 @@ export function compareBallots(a: Ballot, b: Ballot): number {
  *                                           u8 has accepted | ballot | bytes value
  *   ballot                           varint counter | varint node number
  */
-const VOTE_KEY: EngineKey = { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key: Buffer.from([5]) };
+const VOTE_KEY: RecordKey = { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key: Buffer.from([5]) };
 
-export function votePut(vote: Vote, isFirst: boolean): Put {
+export function votePut(vote: Vote, isFirst: boolean): RecordPut {
   const w = new ByteWriter(64);
   w.varint(vote.birth);
   w.varint(vote.epoch);

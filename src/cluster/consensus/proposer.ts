@@ -12,7 +12,6 @@
 import { assert } from '../../base/assert.ts';
 import { type Clock, type Random, sleep } from '../../base/host/host.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
-import type { PeerResponse } from '../../dynamo/protocol/cluster-view.ts';
 import type {
   Accepted,
   Ballot,
@@ -20,6 +19,7 @@ import type {
   ConsensusRequest,
   Decision,
 } from '../../dynamo/protocol/messages/consensus-messages.ts';
+import type { PeerResponse } from '../../dynamo/protocol/peers.ts';
 import { compareBallots, UNKNOWN_DISK_ID } from './acceptor.ts';
 
 export interface Voter {

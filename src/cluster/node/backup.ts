@@ -4,8 +4,8 @@
 import { ByteReader } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { decodeCursor } from '../../dynamo/protocol/messages/collection-chunks.ts';
+import type { SendRequest } from '../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
-import type { SendRequest } from '../../dynamo/replication/tombstone-gc/purge.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 import { RestoreBatches } from '../keyspace/restore/restore-batches.ts';
 import type { RestoreCounts } from '../keyspace/restore/restore-counts.ts';
@@ -27,17 +27,27 @@ import {
   type CopiesRequest,
   QuorumCopies,
 } from '../keyspace/slot-reads/quorum-copies.ts';
+import { findUnseenDataCenters } from '../keyspace/slot-reads/slot-survey.ts';
+import { listLiveMembers } from '../keyspace/snapshot/take-snapshot.ts';
 
 export interface BackupSurvey {
   /** A hybrid timestamp for a restore that starts now. */
   readonly time: number;
   /** The slot digests; see QuorumCopies.digests(). */
   readonly digests: Buffer;
+  /** For a partial read, see TakenSnapshot.unseenDataCenters. */
+  readonly unseenDataCenters: readonly string[];
+}
+
+export interface ReadExtent {
+  /** Whether the read may do without data centers that are away. A restore must not. */
+  readonly isPartial?: boolean | undefined;
 }
 
 export class Backup {
   readonly #context: ReplicationContext;
   readonly #copies: QuorumCopies;
+  readonly #partialCopies: QuorumCopies;
   readonly #restorer: Restorer;
   readonly #dryRunRestorer: Restorer;
   readonly #writers: Writers;
@@ -51,6 +61,8 @@ export class Backup {
     );
     const batches = new RestoreBatches(context, sendRequest);
     const { view } = context;
+    const partial = createLiveSource(view, sendRequest, () => listLiveMembers(view));
+    this.#partialCopies = new QuorumCopies(partial, context.digestSeed);
     const writes = createClusterWrites(batches, writers);
     this.#restorer = new Restorer(view, this.#copies, writes);
     this.#dryRunRestorer = new Restorer(view, this.#copies, createDryRunWrites(view, this.#copies));
@@ -60,15 +72,18 @@ export class Backup {
    * Returns the digests that show which slots differ from a backup. The requests propagate `time`
    * to all nodes, so anything written after the response has a later timestamp.
    */
-  async survey(keyspace: KeyspaceNumber): Promise<BackupSurvey> {
-    const time = this.#context.replica.hybridClock.next();
-    return { time, digests: await this.#copies.digests(keyspace) };
+  async survey(keyspace: KeyspaceNumber, { isPartial }: ReadExtent = {}): Promise<BackupSurvey> {
+    const { replica, view } = this.#context;
+    const time = replica.hybridClock.next();
+    const unseen = isPartial ? findUnseenDataCenters(view, keyspace, listLiveMembers(view)) : [];
+    const digests = await (isPartial ? this.#partialCopies : this.#copies).digests(keyspace);
+    return { time, digests, unseenDataCenters: unseen };
   }
 
   /** Reads one portion of a backup. Rejects with the errors of QuorumCopies.readPortion(). */
-  async copies(request: CopiesRequest): Promise<CopiesPortion> {
+  async copies(request: CopiesRequest, { isPartial }: ReadExtent = {}): Promise<CopiesPortion> {
     return await this.#pace(() =>
-      this.#copies.readPortion({
+      (isPartial ? this.#partialCopies : this.#copies).readPortion({
         ...request,
         convert: (copies) => withAssembledStrings(this.#context, request.keyspace, copies),
       }),

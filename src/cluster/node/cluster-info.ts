@@ -9,7 +9,7 @@ import {
   type Slot,
 } from '../../base/ids.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
-import { coordinators } from '../../dynamo/protocol/cluster-view.ts';
+import { coordinators } from '../../dynamo/protocol/fallbacks.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { ClusterMember } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';

@@ -107,7 +107,7 @@ export class ClusterMap implements ClusterView {
       nowMs: clock.monotonicMs(),
       beside: this.fingerprints.stamps,
     });
-    this.gossip.absent = this.#absent;
+    this.#describeMembersToGossip();
   }
 
   get epoch(): number {
@@ -137,7 +137,7 @@ export class ClusterMap implements ClusterView {
     this.members = topology.members;
     this.#rebuildIndexes();
     this.gossip.extend(this.#numbers.slice(known));
-    this.gossip.absent = this.#absent;
+    this.#describeMembersToGossip();
     this.fingerprints.setKeyspaces(topology.keyspaces, topology.definitions);
   }
 
@@ -151,6 +151,15 @@ export class ClusterMap implements ClusterView {
     if (known === undefined || (member !== this.self && this.isRunning(member))) return;
     this.#addressChanges.set(member, { from: known.peerAddress, to });
     this.#rebuildIndexes();
+  }
+
+  #describeMembersToGossip(): void {
+    this.gossip.absent = this.#absent;
+    this.gossip.setDataCenters(
+      this.members.map(({ dataCenter }, member) => {
+        return member === this.self || !this.#absent.has(member) ? dataCenter : undefined;
+      }),
+    );
   }
 
   #rebuildIndexes(): void {

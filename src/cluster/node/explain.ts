@@ -17,9 +17,9 @@ import {
 import type { SiblingFacts } from '../../dynamo/causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../../dynamo/causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../dynamo/protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../dynamo/protocol/cluster-view.ts';
 import type { ConflictRule, Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { IntentSummary } from '../../dynamo/protocol/messages/log-messages.ts';
+import { callPeer, type PeerResponse } from '../../dynamo/protocol/peers.ts';
 import type { GetOutcome } from '../../dynamo/protocol/request.ts';
 import type { LogContext } from '../../log/leader/log/log-context.ts';
 import { findIntentOfKey } from '../../log/leader/log/open-transactions.ts';

@@ -3,6 +3,9 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { carriedBytesOf, valueBytesOf } from '../../dynamo/admission/admission.ts';
+import { GrowingEdits } from '../../dynamo/admission/growing-edits.ts';
+import type { Meters } from '../../dynamo/admission/request-meter.ts';
 import type {
   GetOutcome,
   GetRequest,
@@ -10,46 +13,32 @@ import type {
   WriteOutcome,
 } from '../../dynamo/protocol/request.ts';
 import type { Coordinator } from '../../dynamo/replication/coordinator/coordinator.ts';
-import { carriedBytesOf, valueBytesOf } from '../../dynamo/replication/load/admission.ts';
-import { GrowingEdits } from '../../dynamo/replication/quorum/growing-edits.ts';
-import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { RequestMeter } from './request-meter.ts';
 import { MESSAGE_BYTES_MAX } from './transport/outbox.ts';
 
 /** Maximum size of a message apart from its value: the key and the causal context. */
 const MESSAGE_OVERHEAD_BYTES = 64 * 1024;
 
-const NO_GETS = { found: 0, missing: 0, 'no-answer': 0, error: 0 };
-const NO_WRITES = { ok: 0, 'condition-failed': 0, 'not-applied': 0, indeterminate: 0, error: 0 };
-
 export class KeyRequests {
-  /** The fast path and the leader path count their requests in the same meters. */
-  readonly meters: {
-    readonly gets: RequestMeter<GetOutcome['kind']>;
-    readonly puts: RequestMeter<WriteOutcome['kind']>;
-  };
+  readonly #meters: Meters;
   readonly #map: ClusterMap;
   readonly #coordinator: Coordinator;
   readonly #growingEdits = new GrowingEdits();
 
-  constructor(context: ReplicationContext, map: ClusterMap, coordinator: Coordinator) {
-    this.meters = {
-      gets: new RequestMeter(context, 'read', { ...NO_GETS }),
-      puts: new RequestMeter(context, 'write', { ...NO_WRITES }),
-    };
+  constructor(meters: Meters, map: ClusterMap, coordinator: Coordinator) {
+    this.#meters = meters;
     this.#map = map;
     this.#coordinator = coordinator;
   }
 
   get(request: GetRequest): MaybePromise<GetOutcome> {
-    return this.meters.gets.measure(0, () => this.#coordinator.get(request));
+    return this.#meters.gets.measure(0, () => this.#coordinator.get(request));
   }
 
   write(request: IssuedWrite): MaybePromise<WriteOutcome> {
     const carried = carriedBytesOf(request);
     const bytes = valueBytesOf(request);
-    return this.meters.puts.measure(carried, () => {
+    return this.#meters.puts.measure(carried, () => {
       this.#refuseTooLarge(bytes);
       // A command of a stream must not wait here, because later commands would overtake it.
       if (bytes === carried || request.stream) return this.#coordinator.write(request);

@@ -4,10 +4,10 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import { refuseDropped } from '../../dynamo/protocol/keyspace.ts';
+import type { SendRequest } from '../../dynamo/protocol/peers.ts';
 import type { GetRequest, KeyPage, ListRequest } from '../../dynamo/protocol/request.ts';
-import { type Issuer, judgeWrite, UNKNOWN_TIME } from '../../dynamo/protocol/write-guard.ts';
+import type { Issuer } from '../../dynamo/protocol/write-guard.ts';
 import type { Coordinator } from '../../dynamo/replication/coordinator/coordinator.ts';
-import type { SendRequest } from '../../dynamo/replication/tombstone-gc/purge.ts';
 import type { LogContext } from '../../log/leader/log/log-context.ts';
 import { flushKeyspace } from '../keyspace/flush/flush-keyspace.ts';
 import { countKeys } from '../keyspace/listing/key-counts.ts';
@@ -56,15 +56,12 @@ export class KeyspaceRequests {
     // A linearizable keyspace is deleted key by key, because nodes would not all flush it at the
     // same instant.
     if (this.#map.keyspace(keyspace).isLinearizable) return false;
-    const { admission } = this.#context;
+    const { admission, replica } = this.#context;
     // A flush knows no cutoff, and would remove the newer values too. So each step is judged.
-    const judge = () => {
-      const isResuming = admission.resumption !== undefined;
-      return judgeWrite(issuer, { isResuming, overwrittenTime: UNKNOWN_TIME });
-    };
     return await this.#flushOnAll(keyspace, async (member, request) => {
-      while (judge() === 'wait') await admission.resumption;
-      if (judge() === 'run') return await this.#sendRequest(member, request);
+      while (replica.guard.whenResumed(issuer) !== undefined) await admission.resumption;
+      if (replica.guard.judgeBlind(issuer) === 'run')
+        return await this.#sendRequest(member, request);
       return { kind: 'lost', wasSent: false };
     });
   }

@@ -1,7 +1,7 @@
 // Collects the figures on disk space and load that a node tells the other members.
 
 import type { DiskSpace } from '../../base/host/host.ts';
-import type { Demand } from '../../dynamo/replication/load/client-weight.ts';
+import type { Demand } from '../../dynamo/admission/client-weight.ts';
 import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
 import { diskUsageFraction } from '../topology/load-trend.ts';
 import type { ClusterMap } from './cluster-map.ts';

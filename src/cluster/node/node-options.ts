@@ -4,19 +4,21 @@ import type { KvorumError } from '../../base/errors.ts';
 import type { Address, ClusterUuid, NodeId } from '../../base/ids.ts';
 import type { GossipPresetName } from '../../dynamo/membership/gossip-preset.ts';
 import type { SizeLimit } from '../../dynamo/protocol/size-limit.ts';
-import type { HintLimits } from '../../dynamo/replication/replica/hint-store.ts';
+import type { ReplicaStateOptions } from '../../dynamo/replication/replica/replica-state.ts';
+import type { ReplicationOptions } from '../../dynamo/replication/replication.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
 import type { EngineOptions } from '../../parts/storage/open-engine.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import type { Addresses } from '../topology/topology.ts';
 import type { OwnCondition } from './conditions/reported-conditions.ts';
 import type { ScalingOptions } from './control/scaling/machines.ts';
+import type { ResolveHost } from './identity/host-names.ts';
 import type { Contacts } from './identity/own-move.ts';
 import type { Rejoin } from './identity/rejoin.ts';
 import type { SearchOptions } from './search/search-indexes.ts';
 import type { ServerLink } from './server-link.ts';
 
-export interface NodeOptions {
+export interface NodeOptions extends ReplicationOptions, ReplicaStateOptions {
   readonly topology: PlacedTopology;
   readonly self: NodeId;
   /** The release that the node announces. The simulator lets a node pass for an earlier release. */
@@ -31,6 +33,8 @@ export interface NodeOptions {
   readonly contacts?: Contacts | undefined;
   /** The wall time at which the directory was created or copied, if the file system records it. */
   readonly directoryCreatedMs?: number | undefined;
+  /** Lets a node at a new address recognize the hosts of its cluster under other names. */
+  readonly resolveHost?: ResolveHost | undefined;
   /** Address to listen on for other nodes, if it differs from the peer address in the topology. */
   readonly peerBind?: Address | undefined;
   /** The node's current addresses, if they may differ from those in the topology. */
@@ -40,23 +44,15 @@ export interface NodeOptions {
   /** Milliseconds after which the outcome of a request is decided without the missing replicas. */
   readonly requestMs?: number;
   readonly storage?: EngineOptions;
-  /** Milliseconds between the latest delete in a slot and the purge that erases it. */
-  readonly purgePauseMs?: number;
   /**
    * Grace period in milliseconds before an expired value's bytes are removed
    * (expiry/expiry-horizon.ts).
    */
   readonly expiryGraceMs?: number;
-  /** Milliseconds between two comparisons with the other replicas. */
-  readonly antiEntropyMs?: number | undefined;
   /** Rate limit for copying whole slots from other nodes; by default there is none. */
   readonly moveBytesPerSecond?: number | undefined;
-  /** The simulator lowers this, so that its few keys move as tables. See TransferOptions. */
-  readonly transferEntriesMin?: number | undefined;
   /** The size up to which the cluster keeps a keyspace together; see GATHER_BYTES_MAX. */
   readonly gatherBytesMax?: number | undefined;
-  /** Limits for the hints kept for one other node; see HINT_LIMITS. */
-  readonly hintLimits?: HintLimits | undefined;
   /** The gossip preset, which must be the same on every node. The default is `lan`. */
   readonly gossip?: GossipPresetName;
   /**

@@ -6,6 +6,7 @@ import type { Host } from '../../base/host/host.ts';
 import type { Address, KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
+import type { Gate } from '../../dynamo/admission/admission.ts';
 import { GOSSIP_PRESETS, type GossipPresetName } from '../../dynamo/membership/gossip-preset.ts';
 import type { Transactions } from '../../dynamo/protocol/execution.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
@@ -22,13 +23,13 @@ import type {
 import { WAITING_CLIENT } from '../../dynamo/protocol/write-guard.ts';
 import { getBatched } from '../../dynamo/replication/fast-path/batched-requests.ts';
 import type { FastPath } from '../../dynamo/replication/fast-path/fast-path.ts';
-import type { Gate } from '../../dynamo/replication/load/admission.ts';
+import type { RepairScheduler } from '../../dynamo/replication/repair/repair-scheduler.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 import type { LogContext } from '../../log/leader/log/log-context.ts';
 import type { ReplicaReader } from '../../log/leader/replica-reads/replica-reader.ts';
 import type { Proposer } from '../consensus/proposer.ts';
 import type { SizeLimits } from '../keyspace/eviction/size-limits.ts';
-import { type KeyStatistics, keyFigures } from '../keyspace/listing/key-counts.ts';
+import { type KeyStatistics, keyFigures, whenCountable } from '../keyspace/listing/key-counts.ts';
 import type { Loads } from '../keyspace/load/loads.ts';
 import type { Snapshots } from '../keyspace/snapshot/snapshots.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
@@ -46,6 +47,7 @@ import type { PartitionPolicy } from './control/keyspaces/partition-policy.ts';
 import type { Partitioner } from './control/keyspaces/partitioner.ts';
 import type { ChangeOutcome, MemberChanges } from './control/members/member-changes.ts';
 import type { NodeRange, ScaleReport } from './control/scaling/scaler.ts';
+import { describeDataCenters } from './data-centers/data-center-status.ts';
 import { explainKey } from './explain.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
 import type { ChangeFeed } from './feed/change-feed.ts';
@@ -53,12 +55,16 @@ import type { AddressGuard } from './identity/address-guard.ts';
 import type { ForeignClusters } from './identity/foreign-clusters.ts';
 import type { NodeMetrics } from './metrics.ts';
 import type { NodeOptions } from './node-options.ts';
-import type { RepairScheduler } from './repair-scheduler.ts';
 import type { SearchIndexes } from './search/search-indexes.ts';
-import { type ServedRequests, servedRequests } from './served-requests.ts';
+import {
+  type MemberView,
+  NOTHING_SERVED,
+  type ServedRequests,
+  servedRequests,
+} from './served-requests.ts';
 import type { ServerLink } from './server-link.ts';
 import type { StartProgress } from './start-progress.ts';
-import type { ClusterInfo } from './status.ts';
+import type { ClusterInfo, DataCenterStatus } from './status.ts';
 import type { ChangeLibraries, Store } from './store.ts';
 
 export class Node implements Store {
@@ -99,14 +105,14 @@ export class Node implements Store {
     this.addressGuard = components.addressGuard;
     this.foreignClusters = components.foreignClusters;
     this.cluster = components.cluster;
-    this.repairScheduler = components.repairScheduler;
+    this.repairScheduler = components.replication.repairs;
     this.members = components.control.members;
     this.keyspaceChanges = components.keyspaceChanges;
     this.firstDecision = components.firstDecision;
     this.partitionPolicy = components.control.partitionPolicy;
     this.startProgress = components.startProgress;
     this.partitioning = components.partitioning;
-    this.plain = components.plain;
+    this.plain = components.replication.fastPath;
     this.replicaReads = components.replicaReads;
     this.transactions = components.transactions;
     this.backup = components.backup;
@@ -213,8 +219,11 @@ export class Node implements Store {
     return this.#components.keyspaceRequests.countKeys(keyspace);
   }
 
-  flush(keyspace: KeyspaceNumber, issuer = WAITING_CLIENT): Promise<boolean> {
-    return this.#components.keyspaceRequests.flush(keyspace, issuer);
+  async flush(keyspace: KeyspaceNumber, issuer = WAITING_CLIENT): Promise<boolean> {
+    const isFlushed = await this.#components.keyspaceRequests.flush(keyspace, issuer);
+    // The caller deletes the keys one by one, which raises no watermark that would end a restore.
+    if (!isFlushed) await this.loads.restores.endIfKnown(keyspace);
+    return isFlushed;
   }
 
   saveCursor(keyspace: KeyspaceNumber, position: KeyPosition, previous: number): number {
@@ -229,8 +238,8 @@ export class Node implements Store {
     return keyFigures(this.#context);
   }
 
-  whenApplied(keyspace: KeyspaceNumber): Promise<void> | undefined {
-    return this.#context.replica.marks.whenAllApplied(keyspace);
+  whenCountable(keyspace: KeyspaceNumber, slots: SlotSet): Promise<void> {
+    return whenCountable(this.#context, { keyspace, slots });
   }
 
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number {
@@ -262,18 +271,26 @@ export class Node implements Store {
     return this.#map.time.isSynchronized;
   }
 
-  /** Returns which client requests currently succeed, on whichever node they arrive. */
+  /** Returns which client requests currently succeed on the nodes of this data center. */
   served(): ServedRequests {
-    if (this.foreignClusters.isSuspended)
-      return { reads: 'none', writes: 'none', hasQuorum: false };
+    if (this.foreignClusters.isSuspended) return NOTHING_SERVED;
+    return servedRequests(this.#map.topology, this.#viewMembers());
+  }
+
+  /** Describes the data centers, if there are several. */
+  dataCenters(): DataCenterStatus[] {
+    return describeDataCenters(this.#map, this.#viewMembers());
+  }
+
+  #viewMembers(): MemberView {
     const map = this.#map;
     const isDiskUsable = this.#context.engine.condition().state === 'open';
-    return servedRequests(map.topology, {
+    return {
       home: map.dataCenterOf(map.self),
       dataCenterOf: (member) => map.dataCenterOf(member),
       isAlive: (member) => map.isAlive(member),
       acceptsWrites: (member) => (member === map.self ? isDiskUsable : !map.rejectsWrites(member)),
-    });
+    };
   }
 
   metrics(): NodeMetrics {

@@ -7,9 +7,11 @@
 import { isMismatch, LINK_FIXES, type LinkFault, NO_RESPONSE } from '../../base/link-fault.ts';
 import { machineOf } from '../../base/process-names.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
-import type { ClusterMember } from '../topology/topology.ts';
+import { type ClusterMember, isStandby } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { HealthCondition } from './conditions/condition.ts';
+import { asShellWord } from './conditions/shell-word.ts';
+import { findStoppedCommands, listDataCenters } from './data-centers/stopped-commands.ts';
 import type { MemberStatus, Outage } from './status.ts';
 
 /** How long a recorded link fault stays valid. Gossip records a lasting fault more often. */
@@ -28,14 +30,31 @@ export function isDrainedAndDown(map: ClusterMap, member: MemberIndex): boolean 
   return !map.topology.slotHolders.includes(member);
 }
 
-/** Whether this node reaches at most half of the machines, including its own. */
+/**
+ * Whether this node reaches at most half of the machines, including its own. Standby members do not
+ * count, because nothing depends on them.
+ */
 export function isInMinority(map: ClusterMap): boolean {
   const countMachines = (members: readonly MemberIndex[]) => {
     return new Set(members.map((member) => machineOf(map.nameOf(member)))).size;
   };
-  const reached = map.present.filter((member) => map.isAlive(member));
-  const expected = map.present.filter((member) => !isDrainedAndDown(map, member));
+  const counted = map.present.filter((member) => !isStandby(map.members[member] as ClusterMember));
+  const reached = counted.filter((member) => map.isAlive(member));
+  const expected = counted.filter((member) => !isDrainedAndDown(map, member));
   return 2 * countMachines(reached) <= countMachines(expected);
+}
+
+/** Whether this node reaches no member of the data center, and has had the time to try. */
+export function isDataCenterAway(map: ClusterMap, name: string): boolean {
+  const members = map.present.filter((member) => map.dataCenterOf(member) === name);
+  return members.every((member) => !map.isAlive(member) && !map.isUnknown(member));
+}
+
+/** Whether there is a sign that a member which does not respond is running. */
+export function showsLife(map: ClusterMap, member: MemberIndex): boolean {
+  const outage = findOutage(map, member);
+  if (outage === undefined || isMismatch(outage.cause)) return true;
+  return map.gossip.detector.isHeardWhileDown(member, map.clock.monotonicMs());
 }
 
 /** Returns what is known about a member that does not respond; undefined for any other member. */
@@ -74,7 +93,8 @@ export function findMissingMembers(map: ClusterMap): HealthCondition[] {
   const isCutOff = isInMinority(map);
   // A stalled link is a condition of both its ends (conditions/broken-links.ts).
   const silent = listed.filter(({ outage }) => outage !== STALLED);
-  const conditions = silent.map(({ name, peerAddress, outage, isDrained }): HealthCondition => {
+  const conditions = silent.map((member): HealthCondition => {
+    const { name, peerAddress, outage } = member;
     const problem = `${self} cannot reach ${name} at ${peerAddress}, because ${outage.why}`;
     const fix = LINK_FIXES[outage.cause];
     if (isCutOff || outage.state === 'unreachable') {
@@ -84,18 +104,35 @@ export function findMissingMembers(map: ClusterMap): HealthCondition[] {
       kind: 'down',
       name,
       problem: `${name} is down; ${problem}`,
-      advice: advise({ name, isDrained }, fix),
+      advice: advise(map, member, fix),
     };
   });
-  return isCutOff ? [describeMinority(self, listed), ...conditions] : conditions;
+  if (!isCutOff) return conditions;
+  // It is no use to ask the stopped nodes of a data center that is away.
+  const referrals = listed.filter(({ dataCenter, outage }) => {
+    return outage.state !== 'down' || !isDataCenterAway(map, dataCenter);
+  });
+  return [describeMinority(self, referrals), ...conditions];
 }
 
 /** Returns the advice for a missing member. Use it only on a node that reaches a majority. */
-function advise({ name, isDrained }: { name: string; isDrained: boolean }, fix: string): string {
+function advise(
+  map: ClusterMap,
+  { dataCenter, isDrained, name }: ClusterMember & { readonly isDrained: boolean },
+  fix: string,
+): string {
   const machine = machineOf(name);
   if (name !== machine) return `wait until ${machine} has restarted this process, and read its log`;
+  const hasSeveral = listDataCenters(map.members).length > 1;
+  if (hasSeveral) {
+    // The condition of a data center that is away has the advice for all its nodes.
+    const { stopsChanges } = findStoppedCommands(map.topology, (member) => map.isAlive(member));
+    if (stopsChanges || isDataCenterAway(map, dataCenter)) return fix;
+  }
   if (isDrained) return `start it so that it finishes leaving, or run kvorum leave ${name} --lost`;
-  return `${fix}; if its machine is lost, start another node with --join and --replace ${name}`;
+  const location = hasSeveral ? `, --dc ${asShellWord(dataCenter)}` : '';
+  const flags = `--join${location} and --replace ${name}`;
+  return `${fix}; if its machine is lost, start another node with ${flags}`;
 }
 
 function describeMinority(
@@ -104,6 +141,9 @@ function describeMinority(
 ): HealthCondition {
   const flags = missing.slice(0, REFERRALS_MAX).map((each) => `--url ${each.clientAddress}`);
   const problem = `${name} reaches no majority, so it may be cut off while the other nodes serve`;
-  const advice = `first ask another node, with kvorum status ${flags.join(' or ')}`;
+  const advice =
+    flags.length === 0
+      ? 'first make sure that the other nodes have stopped'
+      : `first ask another node, with kvorum status ${flags.join(' or ')}`;
   return { kind: 'minority', name, problem, advice };
 }

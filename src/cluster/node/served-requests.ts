@@ -1,36 +1,58 @@
-// Which client requests the cluster can serve, as this node sees it. Reads need enough live
-// primaries of a key; writes need enough live nodes whose disks accept writes. Readiness, `kvorum
-// status`, the metrics and the Redis server all use this function, so they always agree.
+// Which client requests the cluster can serve, as this node sees it. Reads of plain strings need
+// enough live primaries of a key; writes need enough live nodes whose disks accept writes. All
+// other commands need a majority of the primaries. Readiness, `kvorum status`, the metrics and the
+// Redis server all use these functions, so they always agree.
 
+import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
+import { majority } from '../../dynamo/protocol/consistency-level.ts';
 import { isPlainDatabase, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import {
   type Clause,
   countsTowardClause,
   defaultRequirement,
+  isMet,
   type QuorumRequirement,
 } from '../../dynamo/protocol/quorum-requirement.ts';
 import type { PreferenceList } from '../../dynamo/ring/preference-list.ts';
+import type { Layout } from '../topology/layout.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 
-/**
- * Whether requests with the default R and W succeed for all, some or no keys, over all keyspaces.
- */
+/** Whether requests with the default R and W succeed for all, some or no keys. */
 export const EXTENTS = ['all', 'some', 'none'] as const;
 
 export type Extent = (typeof EXTENTS)[number];
 
-export interface ServedRequests {
+export interface Extents {
   readonly reads: Extent;
   readonly writes: Extent;
+}
+
+export interface ServedCommands {
+  /** The commands on plain strings that need only R or W replicas, such as GET and SET. */
+  readonly strings: Extents;
+  /** Collections, JSON, scripts, transactions and queries; also SET NX if R is a majority. */
+  readonly majority: Extents;
+}
+
+/** Covers all keyspaces. Its own `reads` and `writes` are those of plain strings. */
+export interface ServedRequests extends Extents, Pick<ServedCommands, 'majority'> {
   /** Whether every slot has enough live primaries for its read and write quorums. */
   readonly hasQuorum: boolean;
 }
+
+const REFUSED: Extents = { reads: 'none', writes: 'none' };
+
+export const NO_COMMANDS: ServedCommands = { strings: REFUSED, majority: REFUSED };
+
+export const NOTHING_SERVED: ServedRequests = { ...REFUSED, majority: REFUSED, hasQuorum: false };
 
 /** The state of the members, as seen by this node. */
 export interface MemberView {
   /** The data center in which requests arrive; `local-quorum` refers to it. */
   readonly home: string;
+  /** Whether `local-quorum` always needs a local majority there, as in release 0.6.0. */
+  readonly needsLocalMajority?: boolean;
   dataCenterOf(member: MemberIndex): string;
   isAlive(member: MemberIndex): boolean;
   /** Whether the disk of a live member accepts writes. */
@@ -38,29 +60,113 @@ export interface MemberView {
 }
 
 export function servedRequests(topology: PlacedTopology, view: MemberView): ServedRequests {
-  const reads: boolean[] = [];
-  const writes: boolean[] = [];
-  let hasQuorum = true;
+  const outcomes = new Outcomes();
   for (const layout of topology.layouts) {
-    // Unconfigured databases all have the same settings, so one is checked for each home.
-    const homes = new Set<number | undefined>();
-    for (const keyspace of layout.keyspaces) {
-      if (isPlainDatabase(keyspace)) {
-        if (homes.has(layout.homes[keyspace.number])) continue;
-        homes.add(layout.homes[keyspace.number]);
+    for (const keyspace of listDistinctKeyspaces(layout)) outcomes.add(layout, keyspace, view);
+  }
+  const { strings, majority } = outcomes.summarize();
+  return { ...strings, majority, hasQuorum: outcomes.hasWriteQuorum && strings.reads === 'all' };
+}
+
+/**
+ * Returns what a keyspace serves. Undefined if its default levels are impossible in `view.home`.
+ */
+export function servedInKeyspace(
+  layouts: readonly Layout[],
+  number: KeyspaceNumber,
+  view: MemberView,
+): ServedCommands | undefined {
+  const outcomes = new Outcomes();
+  for (const layout of layouts) outcomes.add(layout, layout.keyspace(number), view);
+  return outcomes.isEmpty ? undefined : outcomes.summarize();
+}
+
+/** Unconfigured databases all have the same settings, so the first of each home stands for all. */
+export function listDistinctKeyspaces({ homes, keyspaces }: Layout): Keyspace[] {
+  const seen = new Set<number | undefined>();
+  return keyspaces.filter((keyspace) => {
+    if (!isPlainDatabase(keyspace)) return true;
+    const isNew = !seen.has(homes[keyspace.number]);
+    seen.add(homes[keyspace.number]);
+    return isNew;
+  });
+}
+
+/** The extents over keys of all types, with their two parts if these differ. */
+export type ReportedExtents = Extents & Partial<ServedCommands>;
+
+export function reportExtents({ majority, reads, writes }: ServedRequests): ReportedExtents {
+  if (majority.reads === reads && majority.writes === writes) return { reads, writes };
+  return {
+    reads: mergeExtents([reads, majority.reads]),
+    writes: mergeExtents([writes, majority.writes]),
+    strings: { reads, writes },
+    majority,
+  };
+}
+
+export function areAllServed({ reads, writes }: Extents): boolean {
+  return reads === 'all' && writes === 'all';
+}
+
+/** Returns the extent over the keys of all parts. */
+function mergeExtents(parts: readonly Extent[]): Extent {
+  if (parts.every((part) => part === 'all')) return 'all';
+  return parts.every((part) => part === 'none') ? 'none' : 'some';
+}
+
+/** Collects, for each preference list, whether each kind of request succeeds. */
+class Outcomes {
+  hasWriteQuorum = true;
+  readonly #strings = { reads: [] as boolean[], writes: [] as boolean[] };
+  readonly #majority = { reads: [] as boolean[], writes: [] as boolean[] };
+
+  get isEmpty(): boolean {
+    return this.#strings.reads.length === 0 && this.#strings.writes.length === 0;
+  }
+
+  add(layout: Layout, keyspace: Keyspace, view: MemberView): void {
+    const readRequirement = findRequirement(keyspace, 'R', view);
+    const writeRequirement = findRequirement(keyspace, 'W', view);
+    const needed = majority(keyspace.n);
+    for (const list of layout.listsOf(keyspace)) {
+      const alive = list.primaries.filter((member) => view.isAlive(member));
+      const hasWriteQuorum =
+        writeRequirement !== undefined && areAlive(list, writeRequirement, view);
+      if (readRequirement !== undefined) {
+        const isServed = areAlive(list, readRequirement, view);
+        this.#strings.reads.push(isServed);
+        // A read that the replicas cannot confirm runs on the leader, which waits as for a write.
+        const isConfirmed = isServed && canConfirmReads(readRequirement, needed);
+        this.#majority.reads.push(alive.length >= needed && (isConfirmed || hasWriteQuorum));
       }
-      const readRequirement = defaultRequirement(keyspace, 'R', view.home);
-      const writeRequirement = defaultRequirement(keyspace, 'W', view.home);
-      for (const list of layout.listsOf(keyspace)) {
-        if (readRequirement !== undefined) reads.push(areAlive(list, readRequirement, view));
-        if (writeRequirement === undefined) continue;
-        writes.push(isWritable(keyspace, list, writeRequirement, view));
-        hasQuorum &&= areAlive(list, writeRequirement, view);
-      }
+      if (writeRequirement === undefined) continue;
+      const isServed = isWritable(keyspace, list, writeRequirement, view);
+      const writable = alive.filter((member) => view.acceptsWrites(member));
+      this.#strings.writes.push(isServed);
+      this.#majority.writes.push(isServed && writable.length >= needed);
+      this.hasWriteQuorum &&= hasWriteQuorum;
     }
   }
-  const extents = { reads: extentOf(reads), writes: extentOf(writes) };
-  return { ...extents, hasQuorum: hasQuorum && extents.reads === 'all' };
+
+  summarize(): ServedCommands {
+    return {
+      strings: { reads: extentOf(this.#strings.reads), writes: extentOf(this.#strings.writes) },
+      majority: { reads: extentOf(this.#majority.reads), writes: extentOf(this.#majority.writes) },
+    };
+  }
+}
+
+function findRequirement(keyspace: Keyspace, letter: 'R' | 'W', view: MemberView) {
+  const need = defaultRequirement(keyspace, letter, view.home);
+  return view.needsLocalMajority ? need?.map(({ orMajority: _, ...clause }) => clause) : need;
+}
+
+/** A quorum within one data center may lack a majority (log/leader/replica-reads/). */
+function canConfirmReads(need: QuorumRequirement, majorityCount: number): boolean {
+  return need.every(
+    ({ dataCenter, needed }) => dataCenter === undefined || needed >= majorityCount,
+  );
 }
 
 function extentOf(served: readonly boolean[]): Extent {
@@ -78,7 +184,7 @@ function areAlive(
   view: MemberView,
 ): boolean {
   const alive = primaries.filter((member) => view.isAlive(member));
-  return need.every((clause) => countOf(alive, clause, view) >= clause.needed);
+  return need.every((clause) => isMet(clause, (each) => countOf(alive, each, view)));
 }
 
 /**
@@ -100,16 +206,17 @@ function isWritable(
   const candidates = keyspace.isSloppy ? [...owners, ...writableAmong(fallbacks)] : owners;
   const availableFor = (clause: Clause) =>
     Math.min(countOf(primaries, clause, view), countOf(candidates, clause, view));
-  return need.every((clause) => {
+  const countAvailable = (clause: Clause) => {
     if (clause.dataCenter !== undefined || keyspace.copies === undefined) {
-      return availableFor(clause) >= clause.needed;
+      return availableFor(clause);
     }
     // A fallback substitutes only for primaries of its own data center.
     const each = Object.keys(keyspace.copies).map((dataCenter) =>
       availableFor({ ...clause, dataCenter }),
     );
-    return each.reduce((sum, count) => sum + count, 0) >= clause.needed;
-  });
+    return each.reduce((sum, count) => sum + count, 0);
+  };
+  return need.every((clause) => isMet(clause, countAvailable));
 }
 
 function countOf(members: readonly MemberIndex[], clause: Clause, view: MemberView): number {

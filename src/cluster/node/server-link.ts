@@ -14,9 +14,9 @@ import type { Absence } from '../../dynamo/membership/failure-detector.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { BOOLEAN } from '../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../dynamo/protocol/calls/peer-call.ts';
-import type { Peers } from '../../dynamo/protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../../dynamo/protocol/execution.ts';
 import { VARINT } from '../../dynamo/protocol/field-codec.ts';
+import type { Peers, RelayableCall } from '../../dynamo/protocol/peers.ts';
 import { SettingRegisters } from '../../dynamo/protocol/setting-registers.ts';
 import type { CopyObservers } from '../../dynamo/replication/replica/copy-observers.ts';
 import type {
@@ -60,6 +60,8 @@ interface BroadcastOptions {
   readonly budgetMs?: number;
   /** The node numbers of the recipients; by default all other live nodes. */
   readonly nodes?: readonly number[];
+  /** Whether one of the nodes passes the idempotent request on; see Peers.requestThrough(). */
+  readonly isRelayed?: boolean;
 }
 
 /** The buffers of the request are valid only until the handler returns. */
@@ -83,6 +85,8 @@ export class ServerLink {
   onEvicted: ((keyspace: KeyspaceNumber, key: Buffer, rank: Rank) => void) | undefined;
   /** Called for each hash whose fields this node has expired as the leader. */
   onFieldExpiry: FieldExpiryListener | undefined;
+  /** Called with the number of a node from which a revocation may have been lost. */
+  onHangUp: ((node: number) => void) | undefined;
   /** The cluster time at which a client last asked this node for the owners of the slots. */
   slotMapSentAtMs = 0;
   /** The commands that Kvorum's own client has sent since the last report to the autoscaler. */
@@ -221,6 +225,15 @@ export class ServerLink {
     return member === undefined ? undefined : map?.gossip.detector.findAbsence(member);
   }
 
+  /** Returns the data center of a member, unless that is the data center of this node. */
+  findFarDataCenter(number: number): string | undefined {
+    const map = this.#node?.map;
+    const member = map?.memberNumbered(number);
+    if (map === undefined || member === undefined) return undefined;
+    const dataCenter = map.dataCenterOf(member);
+    return dataCenter === map.dataCenterOf(map.self) ? undefined : dataCenter;
+  }
+
   /**
    * Returns the other live members besides the target. Members on a third machine, rack or data
    * center come first, because they are the least likely to share a cut link to the target.
@@ -244,9 +257,34 @@ export class ServerLink {
    */
   requestFromNode<Response>(
     number: number,
-    { bytes, call }: PeerRequest<Response>,
+    request: PeerRequest<Response>,
     onResponse: (response: Response | undefined) => void = () => undefined,
     budgetMs = RESPONSE_TIMEOUT_MS,
+  ): void {
+    this.#send(number, request, onResponse, { budgetMs, isRevocation: false });
+  }
+
+  /** Like request(), for the end of a lease. See OutgoingRequest.isRevocation. */
+  revoke<Response>(number: number, request: PeerRequest<Response>): Promise<Response | undefined> {
+    const options = { budgetMs: RESPONSE_TIMEOUT_MS, isRevocation: true };
+    return new Promise((resolve) => this.#send(number, request, resolve, options));
+  }
+
+  /** See Peers.prepareRevocation(). */
+  prepareRevocation(number: number): void {
+    const member = this.#node?.map.memberNumbered(number);
+    if (member !== undefined) this.#node?.peers.prepareRevocation(member);
+  }
+
+  endLeasesFrom(grantor: MemberIndex): void {
+    if (this.#node !== undefined) this.onHangUp?.(this.#node.map.nodeNumber(grantor));
+  }
+
+  #send<Response>(
+    number: number,
+    { bytes, call }: PeerRequest<Response>,
+    onResponse: (response: Response | undefined) => void,
+    { budgetMs, isRevocation }: { readonly budgetMs: number; readonly isRevocation: boolean },
   ): void {
     const { map, peers } = this.#node ?? {};
     const member = map?.memberNumbered(number);
@@ -257,6 +295,7 @@ export class ServerLink {
     peers.sendRequest([member], {
       request: { kind: 'ask-server', call: bytes },
       budgetMs,
+      isRevocation,
       onResponse: (_, reply) => {
         onResponse(reply.kind === 'server-says' ? call.decodeResponse(reply.response) : undefined);
       },
@@ -303,7 +342,7 @@ export class ServerLink {
    */
   broadcast<Response>(
     { bytes, call }: PeerRequest<Response>,
-    { budgetMs = RESPONSE_TIMEOUT_MS, nodes }: BroadcastOptions = {},
+    { budgetMs = RESPONSE_TIMEOUT_MS, isRelayed, nodes }: BroadcastOptions = {},
   ): Promise<readonly Response[]> | undefined {
     const members =
       nodes?.flatMap((node) => this.#node?.map.memberNumbered(node) ?? []) ?? this.#reachable();
@@ -320,7 +359,7 @@ export class ServerLink {
           map.clock.after(LIVENESS_POLL_MS, cancelIfAllDown);
         } else for (const cancel of cancellations) cancel();
       };
-      peers.sendRequest(members, {
+      const outgoing: RelayableCall = {
         request: { kind: 'ask-server', call: bytes },
         budgetMs,
         slowAfterMs: RESPONSE_TIMEOUT_MS,
@@ -333,7 +372,9 @@ export class ServerLink {
           missing.delete(member);
           if (missing.size === 0) resolve(responses);
         },
-      });
+      };
+      if (isRelayed) peers.requestThrough(members, outgoing);
+      else peers.sendRequest(members, outgoing);
     });
   }
 

@@ -1,10 +1,9 @@
 // Opens the data directory of a node, loads its state, and starts the node.
 
-import { type Host, sleep } from '../../base/host/host.ts';
+import type { Host } from '../../base/host/host.ts';
+import { BackgroundBudget } from '../../dynamo/admission/background-budget.ts';
 import { GOSSIP_PRESETS } from '../../dynamo/membership/gossip-preset.ts';
-import { LEASE_RELEASE } from '../../dynamo/protocol/messages/lease-messages.ts';
-import { BackgroundBudget } from '../../dynamo/replication/load/background-budget.ts';
-import { HONORED_MS } from '../../dynamo/replication/register/lease-rules.ts';
+import { outlastGrants } from '../../dynamo/replication/replica/replica-state.ts';
 import { openEngine } from '../../parts/storage/open-engine.ts';
 import { ClusterMap, notAMember } from './cluster-map.ts';
 import { retentionAtStart } from './feed/retention.ts';
@@ -37,27 +36,17 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     map.time.recordStoredTime(engine.newestTime());
     const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
     const context = baseContext(paced, map, engine, requestMs);
-    const loaded = await loadContext(context, options.hintLimits);
+    const loaded = await loadContext(context, options);
     const identity = await ClusterIdentity.load(host, map, known);
     const lastAddress = await LastAddress.load(host, { ...known, map, identity }, options);
     const servers = options.servers ?? new ServerLink();
     await loadSettings(host, servers.settings);
     if (engine.identity.incarnationBefore > 0) await outlastGrants(host, map, openedMs);
-    const node = new Node(host, options, { map, identity, lastAddress, loaded, servers });
+    const node = new Node(host, options, { map, identity, lastAddress, loaded, servers, engine });
     await node.open(options.peerBind);
     return node;
   } catch (error) {
     await engine.close();
     throw error;
   }
-}
-
-/**
- * The previous process, which had ended before `openedMs`, may have granted read leases. Grants are
- * not stored, so the node shows no copy and coordinates no write until they have expired.
- */
-async function outlastGrants({ clock }: Host, map: ClusterMap, openedMs: number): Promise<void> {
-  const leftMs = openedMs + HONORED_MS - clock.monotonicMs();
-  if (leftMs > 0 && map.memberCount >= 3 && map.hasRelease(LEASE_RELEASE))
-    await sleep(clock, leftMs);
 }

@@ -2,10 +2,10 @@
 // of a new cluster would wait for the next pass of anti-entropy or round of gossip.
 
 import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
+import type { Replication } from '../../dynamo/replication/replication.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { FirstDecision } from './control/decisions/first-decision.ts';
 import type { GossipAgent } from './gossip-agent.ts';
-import type { RepairScheduler } from './repair-scheduler.ts';
 
 interface StartDependencies {
   readonly map: ClusterMap;
@@ -13,7 +13,7 @@ interface StartDependencies {
   readonly gossip: GossipAgent;
   readonly node: {
     readonly firstDecision: FirstDecision;
-    readonly repairScheduler: RepairScheduler;
+    readonly replication: Replication;
   };
 }
 
@@ -29,7 +29,7 @@ export class StartProgress {
   /** Call it frequently until the node serves. */
   advance(): void {
     const { context, gossip, map, node } = this.#dependencies;
-    const { firstDecision, repairScheduler } = node;
+    const { firstDecision, replication } = node;
     const isRebuilding = context.rebuild.slotsWaiting > 0;
     const { epoch, load } = map.gossip.heartbeat(map.self);
     if (epoch > this.#announcedEpoch || load.isRebuilding !== isRebuilding) {
@@ -41,6 +41,6 @@ export class StartProgress {
     const areAllReady = map.present.every((member) => {
       return map.isAlive(member) && map.gossip.heartbeat(member).epoch === map.epoch;
     });
-    if (areAllReady && repairScheduler.runPassEarly()) this.#comparedEpoch = map.epoch;
+    if (areAllReady && replication.repairs.runPassEarly()) this.#comparedEpoch = map.epoch;
   }
 }

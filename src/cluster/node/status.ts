@@ -13,6 +13,8 @@ import type { MemberState } from '../../dynamo/membership/failure-detector.ts';
 import { IDLE, type Load } from '../../dynamo/membership/gossip-message.ts';
 import { MEMBERSHIPS } from '../topology/topology.ts';
 import type { ConditionKind } from './conditions/condition.ts';
+import type { StoppedCommands } from './data-centers/stopped-commands.ts';
+import type { ServedCommands } from './served-requests.ts';
 
 /** The part of a store that describes the cluster instead of keys. */
 export interface ClusterInfo {
@@ -141,6 +143,31 @@ export const HEALTHY: MemberHealth = {
   epoch: 0,
   load: showLoad(IDLE, false),
 };
+
+export interface DataCenterStatus {
+  readonly name: string;
+  /** The number of nodes. The processes of a machine count once. */
+  readonly nodes: number;
+  readonly nodesUp: number;
+  readonly voters: number;
+  /** Whether the reporting node reaches none of its nodes. */
+  readonly isAway: boolean;
+  /** The age of the oldest write that has not reached it; undefined if that is unknown. */
+  readonly lagSeconds: number | undefined;
+  readonly keyspaces: readonly KeyspaceInDataCenter[];
+  /** What its clients can run, in words; undefined while it is away. */
+  readonly serves: string | undefined;
+  /** What would stop in the other data centers, with the nodes that are up there. */
+  readonly loss: StoppedCommands & { readonly summary: string | undefined };
+}
+
+/** The commands are those that clients of the data center can run; unknown while it is away. */
+export interface KeyspaceInDataCenter extends Partial<ServedCommands> {
+  readonly name: string;
+  /** The fewest copies that any key has in the data center. */
+  readonly copies: number;
+  readonly copiesMax: number;
+}
 
 export interface OwnedRange {
   readonly from: Slot;

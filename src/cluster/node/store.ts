@@ -4,6 +4,7 @@
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
+import type { Gate } from '../../dynamo/admission/admission.ts';
 import type { Transactions } from '../../dynamo/protocol/execution.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { Partitioning } from '../../dynamo/protocol/partitioning.ts';
@@ -19,7 +20,6 @@ import type {
   WriteOutcome,
 } from '../../dynamo/protocol/request.ts';
 import type { Issuer } from '../../dynamo/protocol/write-guard.ts';
-import type { Gate } from '../../dynamo/replication/load/admission.ts';
 import type { Limits } from '../keyspace/eviction/size-limits.ts';
 import type { KeyStatistics } from '../keyspace/listing/key-counts.ts';
 import type { ChangeOutcome } from './control/members/member-changes.ts';
@@ -88,8 +88,8 @@ export interface Store {
    * erased.
    */
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number;
-  /** Returns a promise unless this node has applied the log entries that it has received. */
-  whenApplied(keyspace: KeyspaceNumber): Promise<void> | undefined;
+  /** Waits until countKeysInSlot() includes the logged writes that this node has received. */
+  whenCountable(keyspace: KeyspaceNumber, slots: SlotSet): Promise<void> | undefined;
   /** Shows what each replica stores for a key, and what a read returns. Throws BAD_OPTION. */
   explain(keyspace: KeyspaceNumber, key: Buffer): Promise<Explanation>;
   readonly cluster: ClusterInfo;

@@ -1,20 +1,21 @@
-// Loads what a node keeps in its data directory besides keys: the topology, hints, purge watermarks
-// and the state of rebuilds.
+// Loads what a node keeps in its data directory besides keys: the topology, the logs, the settings
+// and the state of its replica.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { type Host, sleep } from '../../base/host/host.ts';
 import type { Slot } from '../../base/ids.ts';
+import type { NodeEngine } from '../../dynamo/local-data/node-engine.ts';
 import { PURGE_KEYSPACE } from '../../dynamo/protocol/keyspace.ts';
 import { LIMIT_REGISTERS } from '../../dynamo/protocol/messages/usage-messages.ts';
 import type { SettingRegisters } from '../../dynamo/protocol/setting-registers.ts';
 import type { BaseContext } from '../../dynamo/replication/replica/base-context.ts';
-import { type HintLimits, HintStore } from '../../dynamo/replication/replica/hint-store.ts';
-import { OwnActor } from '../../dynamo/replication/replica/own-actor.ts';
-import { RebuildState } from '../../dynamo/replication/replica/recovery/rebuild-state.ts';
+import {
+  loadReplicaState,
+  type ReplicaStateOptions,
+} from '../../dynamo/replication/replica/replica-state.ts';
 import type { LoadedContext } from '../../log/leader/log/log-context.ts';
-import { LOG_SLOT } from '../../log/leader/log/log-store.ts';
-import type { Engine } from '../../parts/storage/engine.ts';
+import { LOG_SLOT, LogStore } from '../../log/leader/log/log-store.ts';
 import {
   LIMIT_NAME,
   readSettingsFile,
@@ -26,7 +27,6 @@ import { checkReplicationFactors, copiesOf } from '../topology/keyspace-copies.t
 import { PlacedTopology } from '../topology/placed-topology.ts';
 import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { loadPurgeState } from './purge-state.ts';
 
 /**
  * Returns the topology recorded in the data directory. Initially that is the configured topology
@@ -34,7 +34,7 @@ import { loadPurgeState } from './purge-state.ts';
  * configured keyspaces have different replica counts.
  */
 export async function loadTopology(
-  engine: Engine,
+  engine: NodeEngine,
   configured: PlacedTopology,
 ): Promise<PlacedTopology> {
   const { identity } = engine;
@@ -51,7 +51,7 @@ export async function loadTopology(
 export function baseContext(
   { budget, clock, log, random }: Host & Pick<BaseContext, 'budget'>,
   map: ClusterMap,
-  engine: Engine,
+  engine: NodeEngine,
   requestMs: number,
 ): BaseContext {
   const digestSeed = map.clusterTag;
@@ -63,24 +63,19 @@ export function baseContext(
  * Engine.scan.
  */
 export async function loadContext(
-  context: BaseContext,
-  hintLimits: HintLimits | undefined,
+  base: BaseContext,
+  options: ReplicaStateOptions,
 ): Promise<LoadedContext> {
-  const { engine, view } = context;
-  const hints = new HintStore(context, hintLimits);
-  await hints.load();
-  const { unreadable, ...purging } = await loadPurgeState(context);
-  purging.rollback.start();
-  const rebuild = new RebuildState(context);
-  await rebuild.load();
-  discardUnreadableLogs({ ...purging, engine, rebuild }, unreadable);
-  if (purging.logs.hasSkipped) {
+  const logs = new LogStore(base.engine);
+  const { context, unreadable } = await loadReplicaState(base, logs, options);
+  const loaded = { ...context, logs };
+  discardUnreadableLogs(loaded, unreadable);
+  if (logs.hasSkipped) {
     // The requests that the lost marks would have protected time out meanwhile (key-marks.ts).
-    await sleep(context.clock, context.requestMs);
-    purging.logs.clearSkipped();
+    await sleep(base.clock, base.requestMs);
+    logs.clearSkipped();
   }
-  const actor = new OwnActor(engine, view.nodeNumber(view.self), rebuild);
-  return { ...context, ...purging, hints, rebuild, actor };
+  return loaded;
 }
 
 /** Loads the saved settings, and saves later changes. Rejects with CORRUPTION or NEWER_FORMAT. */
@@ -104,7 +99,7 @@ export async function loadSettings({ disk, log }: Host, settings: SettingRegiste
  * rebuilds its slots, because the logs may have held acknowledged writes that it had not applied.
  */
 function discardUnreadableLogs(
-  { engine, logs, rebuild }: Pick<LoadedContext, 'engine' | 'logs' | 'rebuild'>,
+  { engine, logs, rebuild }: LoadedContext,
   unreadable: ReadonlySet<Slot>,
 ) {
   if (!unreadable.has(LOG_SLOT) && !engine.damagedSlots(PURGE_KEYSPACE).has(LOG_SLOT)) return;

@@ -1,5 +1,5 @@
 // The releases that one node has seen its members run (base/release.ts). This knowledge is lost
-// at a restart, so it serves only to raise the release in the topology.
+// at a restart, so it never decides whether a new format may be sent.
 
 import { OWN_RELEASE, UNNUMBERED_RELEASE } from '../../base/release.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
@@ -17,6 +17,11 @@ export class MemberReleases {
 
   record(member: MemberIndex, release: number): void {
     this.#latest[member] = release;
+  }
+
+  /** Whether the member is known to run a release before this. */
+  isBefore(member: MemberIndex, release: number): boolean {
+    return (this.#latest[member] ?? release) < release;
   }
 
   /** Returns the lowest release of the members. A member that has sent no frame counts as old. */

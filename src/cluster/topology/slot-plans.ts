@@ -2,9 +2,11 @@
 // (ring/copysets/plan.ts). A ring that is still scattered is converted on request, or as part of a
 // change of the members if that costs no more than the change may cost in copysets.
 
+import { planDataCenters } from '../../dynamo/ring/copysets/data-center-plan.ts';
 import {
   CopysetPlanner,
   type Plan,
+  type PlanRequest,
   type ReplicationFactor,
 } from '../../dynamo/ring/copysets/plan.ts';
 import { computePreferenceLists } from '../../dynamo/ring/preference-list.ts';
@@ -16,8 +18,13 @@ import { findHotSlots, isBalanced, isStaying, withEffectiveCapacity } from './st
 
 /** Returns an assignment that gives each member its share. Throws PLACEMENT_IMPOSSIBLE. */
 export function planSlots(topology: PlacedTopology): SlotAssignment {
-  const planner = createPlanner(topology);
-  if (topology.placement.copysets !== undefined) return planner.planChange().assignment;
+  const request = describeChange(topology);
+  const planner = new CopysetPlanner(request);
+  if (topology.placement.copysets !== undefined) {
+    const plan = planner.planChange();
+    const sparing = planDataCenters(request);
+    return (sparing !== undefined && sparing.copies < plan.copies ? sparing : plan).assignment;
+  }
   const inherited = planReplacement(topology);
   if (inherited !== undefined) return { owners: inherited };
   const conversion = planner.planAsNew();
@@ -31,7 +38,7 @@ export function planSlots(topology: PlacedTopology): SlotAssignment {
  */
 export function planNewCopysets(topology: PlacedTopology): Plan | undefined {
   const { epoch, members, placement } = topology;
-  const planner = createPlanner(topology);
+  const planner = new CopysetPlanner(describeChange(topology));
   const plan = planner.planAsNew();
   if (placement.copysets === undefined || !isBalanced(topology)) return plan;
   let savedGroups = 0;
@@ -43,15 +50,15 @@ export function planNewCopysets(topology: PlacedTopology): Plan | undefined {
   return savedGroups > 0 || evensLoads ? plan : undefined;
 }
 
-function createPlanner(topology: PlacedTopology): CopysetPlanner {
+function describeChange(topology: PlacedTopology): PlanRequest {
   const { epoch, members, placement } = topology;
   const { owners, copysets } = placement;
-  return new CopysetPlanner({
+  return {
     ring: { epoch, members: members.map(withEffectiveCapacity), owners, copysets },
     staying: members.flatMap((member, index) => (isStaying(member) ? [index] : [])),
     factors: listFactors(topology),
     pinnedSlots: findHotSlots(topology),
-  });
+  };
 }
 
 /** Returns the distinct replication factors of the keyspaces. */

@@ -11,6 +11,7 @@
 // have served all its reads, and have taken part in all its writes. The other slots do not wait for
 // a replica that their quorums can do without (missing-replicas.ts).
 
+import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../../base/ids.ts';
 import {
@@ -35,6 +36,7 @@ import {
   type ClusterMember,
   FILLING,
   isPresent,
+  isStandby,
   type Membership,
   type Migration,
   numberOf,
@@ -153,7 +155,7 @@ function findActiveSlots(stages: Uint8Array, stage: number, progress: Progress):
 }
 
 /** Returns the placement that is in effect once the current migration, if any, has finished. */
-export function finalPlacement({ placement }: AgreedTopology): Placement {
+export function finalPlacement({ placement }: Pick<AgreedTopology, 'placement'>): Placement {
   const { owners, copysets, homes, quorums } = placement.moving ?? placement;
   return {
     owners,
@@ -289,17 +291,13 @@ export function withCapacityReduction(
  * back, and altered keyspaces their earlier quorums. Throws BAD_OPTION.
  */
 export function withCancelledMigration(topology: AgreedTopology): AgreedTopology {
-  const { moving, ...earlier } = topology.placement;
-  const { owners } = earlier;
+  const { moving, owners } = topology.placement;
   if (moving === undefined) {
     const fix = 'Run `kvorum status` to see which node owns which slots.';
     throw new KvorumError('BAD_OPTION', 'no slots are moving, so there is nothing to cancel', fix);
   }
-  const stages = moving.stages.map((stage) => {
-    return stage === FILLING && moving.isOriginal ? ARRIVED : ARRIVED - stage;
-  });
   const members = topology.members.map((member, index) => {
-    if (!isPresent(member)) return member;
+    if (!isPresent(member) || isStandby(member)) return member;
     return withMembership(member, owners.includes(index) ? 'in' : 'leaving');
   });
   if (!isBalanced({ ...topology, members, placement: { owners } })) {
@@ -313,10 +311,20 @@ export function withCancelledMigration(topology: AgreedTopology): AgreedTopology
   }
   return next(topology, {
     members,
-    ...revertQuorums(topology, { ...finalPlacement(topology), moving: { ...earlier, stages } }),
+    ...revertQuorums(topology, reverseMigration(topology.placement)),
     partitions: topology.partitions?.flatMap((choice) => revertChoice(choice, topology.placement)),
     wanted: wantedCountAfterChange(topology, members, 'cancelled'),
   });
+}
+
+/** Swaps the two layouts of a placement that is migrating. */
+export function reverseMigration(placement: Placement): Placement & { readonly moving: Migration } {
+  const { moving, ...earlier } = placement;
+  assert(moving !== undefined, 'only a migration can be reversed');
+  const stages = moving.stages.map((stage) => {
+    return stage === FILLING && moving.isOriginal ? ARRIVED : ARRIVED - stage;
+  });
+  return { ...finalPlacement({ placement }), moving: { ...earlier, stages } };
 }
 
 /** Redefines the keyspaces whose quorums a cancelled migration was changing. */
@@ -369,11 +377,9 @@ export function withJoinedMember(topology: AgreedTopology, member: ClusterMember
   if (namesake !== undefined) throw duplicateNameError(member, namesake);
   const position = members.findIndex(({ id }) => id === member.id);
   const known = members[position];
-  if (known?.membership === 'lost') {
-    const why = `"${member.name}" was declared lost, and the cluster ignores it`;
-    throw new KvorumError('BAD_OPTION', why, 'Start it as a new node, with another name.');
-  }
-  const isMachineLeaving = !isFirstProcess(member) && !isStaying(firstProcessOf(topology, member));
+  if (known?.membership === 'lost') throw lostMemberError(member);
+  const first = isFirstProcess(member) ? undefined : firstProcessOf(topology, member);
+  const isMachineLeaving = first !== undefined && !isStaying(first) && !isStandby(first);
   if (known !== undefined) {
     const { awayIn, historyLostIn, membership, number } = known;
     const isBack = known.membership === 'gone';
@@ -472,7 +478,8 @@ export function findHostSharers(
 /**
  * Adds a member that replaces another. Both changes are in one topology, so the next plan moves the
  * slots directly from the old member to the new. An existing member replaces nobody, because the
- * request may be repeated after the plan was cancelled. Throws BAD_OPTION.
+ * request may be repeated after the plan was cancelled. The successor of a standby member stands
+ * by too. Throws BAD_OPTION.
  */
 export function withReplacedMember(
   topology: AgreedTopology,
@@ -481,8 +488,11 @@ export function withReplacedMember(
 ): AgreedTopology {
   const isMember = topology.members.some((each) => each.id === member.id && isPresent(each));
   const grown = withJoinedMember(topology, member);
-  const { members } = isMember ? grown : withChangedMember(grown, id, { membership: to });
-  return next(topology, { members });
+  if (isMember) return next(topology, { members: grown.members });
+  const old = topology.members.find((each) => each.id === id) as ClusterMember;
+  const standsBy = isStandby(old) && old.dataCenter === member.dataCenter;
+  const joined = standsBy ? withChangedMember(grown, member.id, { membership: 'standby' }) : grown;
+  return next(topology, { members: withChangedMember(joined, id, { membership: to }).members });
 }
 
 /** Maximum node number, which has 21 bits in a dot. */
@@ -553,19 +563,38 @@ export function withVoters(
   return { ...topology, voters };
 }
 
+/**
+ * Returns the next topology, in which these members are lost. If only leaving members survive, they
+ * stay. Autoscaling replaces lost members, but not a whole data center.
+ */
+export function withLostMembers(
+  topology: AgreedTopology,
+  lost: ReadonlySet<NodeId>,
+): AgreedTopology {
+  const declared = topology.members.map((member) => {
+    return lost.has(member.id) ? withMembership(member, 'lost') : member;
+  });
+  const members = declared.some(isStaying)
+    ? declared
+    : declared.map((member) => (isPresent(member) ? withMembership(member, 'in') : member));
+  const left = new Set(members.filter(isPresent).map(({ dataCenter }) => dataCenter));
+  const losesDataCenter = members.some(({ dataCenter, id }) => {
+    return lost.has(id) && !left.has(dataCenter);
+  });
+  const wanted = wantedCountAfterChange(topology, members, losesDataCenter ? 'leaving' : 'lost');
+  return next(topology, { members, wanted });
+}
+
 /** Epoch jump on recovery, far beyond any epoch that the lost voters may still have decided. */
 const RECOVERY_EPOCHS = 1_000_000;
 
 /**
- * Returns the recovery topology, in which these members are lost, for a cluster that has lost a
+ * Returns `wanted`, which follows `topology`, as the recovery topology of a cluster that has lost a
  * majority of its voters.
  */
-export function withRecovery(topology: AgreedTopology, lost: ReadonlySet<NodeId>): AgreedTopology {
-  const members = topology.members.map((member) => {
-    return lost.has(member.id) ? withMembership(member, 'lost') : member;
-  });
+export function withRecovery(topology: AgreedTopology, wanted: AgreedTopology): AgreedTopology {
   const epoch = (Math.floor(topology.epoch / RECOVERY_EPOCHS) + 1) * RECOVERY_EPOCHS;
-  return { ...next(topology, { members }), epoch };
+  return { ...wanted, epoch };
 }
 
 /**
@@ -670,6 +699,14 @@ function wantedCountAfterChange(
   if (change === 'cancelled') return staying === count(before) ? wanted : staying;
   if (change === 'joined') return Math.max(wanted, staying);
   return change === 'leaving' ? Math.min(wanted, staying) : wanted;
+}
+
+export function lostMemberError({ name }: Pick<ClusterMember, 'name'>): KvorumError {
+  const why = `"${name}" was declared lost, and the cluster ignores it`;
+  const fix =
+    'Start it as a new node, with another name and an empty directory. It may keep its name if ' +
+    'its whole data center was given up.';
+  return new KvorumError('BAD_OPTION', why, fix);
 }
 
 function duplicateNameError({ name }: ClusterMember, { id }: ClusterMember): KvorumError {

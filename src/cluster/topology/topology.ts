@@ -39,9 +39,9 @@ import type { KeyspaceRecord, PinnedQuorums } from './keyspace-records.ts';
 /**
  * The states of a member. `in`: it owns slots, or will. `leaving`: its slots are migrating to other
  * members. `gone`: it has left. `lost`: an operator has declared it dead, and its messages are
- * ignored.
+ * ignored. `standby`: it has no slots until its data center is added.
  */
-export const MEMBERSHIPS = ['in', 'leaving', 'gone', 'lost'] as const;
+export const MEMBERSHIPS = ['in', 'leaving', 'gone', 'lost', 'standby'] as const;
 
 export type Membership = (typeof MEMBERSHIPS)[number];
 
@@ -215,8 +215,12 @@ export function nodeNumberOf(id: NodeId): number {
 }
 
 /** Returns whether the node is a current member: it has neither left nor been declared lost. */
-export function isPresent({ membership = 'in' }: ClusterMember): boolean {
-  return membership === 'in' || membership === 'leaving';
+export function isPresent({ membership }: ClusterMember): boolean {
+  return membership !== 'gone' && membership !== 'lost';
+}
+
+export function isStandby({ membership }: ClusterMember): boolean {
+  return membership === 'standby';
 }
 
 /**

@@ -10,8 +10,8 @@ const VOTERS_MAX = 5;
 /**
  * Chooses the voters for the next topology: an odd number, at most five. They are spread over data
  * centers, racks and hosts as far as possible, so that no single failure takes out a majority.
- * Leaving members are chosen only if too few others are eligible. A machine with several processes
- * has one vote, because its processes fail together.
+ * Leaving and standby members are chosen only if too few others are eligible. A machine with
+ * several processes has one vote, because its processes fail together.
  */
 export function chooseVoters(
   members: readonly ClusterMember[],
@@ -23,7 +23,7 @@ export function chooseVoters(
   const byMachine = Map.groupBy(able, ({ member }) => machineOf(member.name));
   const eligible = [...byMachine.values()].flatMap((processes) => processes.slice(0, 1));
   assert(eligible.length > 0, 'a cluster must have at least one member that can vote');
-  const staying = members.filter((member) => !isLeaving(member) && isPresent(member));
+  const staying = members.filter(takesPart);
   const most = Math.max(1, Math.min(VOTERS_MAX, countMachines(staying), eligible.length));
   const count = most - (most % 2 === 0 ? 1 : 0);
   const voters: MemberIndex[] = [];
@@ -31,7 +31,7 @@ export function chooseVoters(
   const penalties = (member: ClusterMember) => {
     const { dataCenter, rack, host } = member;
     const locations = [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`];
-    return [isLeaving(member) ? 1 : 0, ...locations.map((location) => seen.get(location) ?? 0)];
+    return [takesPart(member) ? 0 : 1, ...locations.map((location) => seen.get(location) ?? 0)];
   };
   while (voters.length < count) {
     const open = eligible.filter(({ index }) => !voters.includes(index));
@@ -51,8 +51,8 @@ export function chooseVoters(
   return voters.sort((a, b) => a - b);
 }
 
-function isLeaving({ membership }: ClusterMember): boolean {
-  return membership === 'leaving';
+function takesPart({ membership = 'in' }: ClusterMember): boolean {
+  return membership === 'in';
 }
 
 /** Compares lists of numbers by their first difference. */

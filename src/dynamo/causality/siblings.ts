@@ -272,3 +272,17 @@ function byDot(a: SiblingFacts, b: SiblingFacts): number {
 function newestFirst(a: SiblingFacts, b: SiblingFacts): number {
   return compareOrigins(originOf(b), originOf(a)) || b.time - a.time || compareDots(b.dot, a.dot);
 }
+
+/**
+ * Returns the time after which the object has no live sibling, in milliseconds since 1970. Returns
+ * 0 if it has only tombstones or no siblings, and Infinity if a value never expires.
+ */
+export function deadFrom(version: ObjectVersion): number {
+  let fromMs = 0;
+  for (const sibling of unhiddenSiblings(version)) {
+    if (!isLive(sibling, 0)) continue;
+    if (sibling.expiresAt === 0) return Number.POSITIVE_INFINITY;
+    if (sibling.expiresAt > fromMs) fromMs = sibling.expiresAt;
+  }
+  return fromMs;
+}

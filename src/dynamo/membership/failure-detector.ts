@@ -72,9 +72,11 @@ export interface Wait {
 
 interface MemberRecord {
   state: MemberState;
+  /** Whether the member is in this node's data center, while other members are not. */
+  isNear: boolean;
   /** Monotonic time at which the member last went down. */
   downSinceMs: number;
-  readonly arrivals: ArrivalWindow;
+  arrivals: ArrivalWindow;
   /** Monotonic time of the last heartbeat; undefined if the next interval must not be measured. */
   arrivedMs: number | undefined;
   /** Monotonic time of the last heartbeat or response; undefined if there was none. */
@@ -122,11 +124,25 @@ export class FailureDetector {
     this.#preset = preset;
   }
 
+  setNear(member: number, isNear: boolean): void {
+    const record = this.#recordOf(member);
+    const preset = this.#presetFor(record);
+    record.isNear = isNear;
+    if (this.#presetFor(record) === preset) return;
+    record.arrivals = new ArrivalWindow(this.#presetFor(record).intervalMs);
+  }
+
+  /** Returns the preset by which the member is judged. */
+  presetOf(member: number): GossipPreset {
+    return this.#presetFor(this.#recordOf(member));
+  }
+
   /** Adds members at the end of the list, until there are `count`. */
   extend(count: number): void {
     while (this.#records.length < count) {
       this.#records.push({
         state: 'unheard',
+        isNear: false,
         downSinceMs: 0,
         arrivals: new ArrivalWindow(this.#preset.intervalMs),
         arrivedMs: undefined,
@@ -162,7 +178,7 @@ export class FailureDetector {
   isUnknown(member: number, nowMs: number): boolean {
     const { state, isBroken } = this.#recordOf(member);
     if (state !== 'unheard' || isBroken) return false;
-    const { answerMs, pauseMs } = this.#preset;
+    const { answerMs, pauseMs } = this.presetOf(member);
     return nowMs - (this.#firstTickMs ?? nowMs) < pauseMs + answerMs;
   }
 
@@ -203,7 +219,7 @@ export class FailureDetector {
   recordWait(member: number, { sentMs, stalls, isPatient }: Wait, nowMs: number): number {
     const record = this.#recordOf(member);
     const fromMs = Math.max(sentMs, record.respondedMs);
-    const { silenceMs, silenceMsMin } = this.#preset;
+    const { silenceMs, silenceMsMin } = this.#presetFor(record);
     const usualMs = Math.min(silenceMs, silenceMsMin + record.delays.get(nowMs));
     record.awaitedMs ??= fromMs;
     record.isSilent ||= nowMs - stalls.countedFromMs(fromMs) >= (isPatient ? silenceMs : usualMs);
@@ -236,7 +252,7 @@ export class FailureDetector {
   phi(member: number, nowMs: number): number {
     const record = this.#recordOf(member);
     if (record.receivedMs === undefined || record.hasLeft) return 0;
-    const { intervalMs, pauseMs, deviationMsMin } = this.#preset;
+    const { intervalMs, pauseMs, deviationMsMin } = this.#presetFor(record);
     const silentMs = nowMs - record.receivedMs;
     // If each round reaches every member, longer intervals only mean that an idle cluster gossips
     // less often. That must not delay failure detection.
@@ -288,7 +304,7 @@ export class FailureDetector {
     const waitedMs = Math.max(tookMs, nowMs - (record.awaitedMs ?? nowMs));
     const delayMs = Math.min(waitedMs, nowMs - record.respondedMs);
     record.awaitedMs = undefined;
-    if (record.state === 'alive' && delayMs < this.#preset.silenceMs) {
+    if (record.state === 'alive' && delayMs < this.#presetFor(record).silenceMs) {
       record.delays.add(delayMs, nowMs);
     }
   }
@@ -299,7 +315,7 @@ export class FailureDetector {
     const record = this.#recordOf(member);
     if (this.#pauses.countedFromMs(sentMs) > sentMs || record.receivedMs === undefined) return;
     // One cause can fail hundreds of requests, so failures count at most once in a round.
-    if (nowMs - record.failedMs < this.#preset.intervalMs / 2) return;
+    if (nowMs - record.failedMs < this.#presetFor(record).intervalMs / 2) return;
     this.#measure(record, nowMs - sentMs);
     record.failures = this.#failuresOf(record, nowMs) + 1;
     record.failedMs = nowMs;
@@ -356,18 +372,25 @@ export class FailureDetector {
     return this.#records[member] as MemberRecord;
   }
 
-  #failuresOf({ failures, failedMs }: MemberRecord, nowMs: number): number {
-    const isExpired = nowMs - failedMs > FORGET_FAILURES_AFTER_ROUNDS * this.#preset.intervalMs;
+  #presetFor({ isNear }: MemberRecord): GossipPreset {
+    return (isNear && this.#preset.near) || this.#preset;
+  }
+
+  #failuresOf(record: MemberRecord, nowMs: number): number {
+    const { failures, failedMs } = record;
+    const { intervalMs } = this.#presetFor(record);
+    const isExpired = nowMs - failedMs > FORGET_FAILURES_AFTER_ROUNDS * intervalMs;
     return isExpired && failures < DOWN_PHI ? 0 : failures;
   }
 
   #measure(record: MemberRecord, tookMs: number): void {
     // The sample is capped, so that a member becomes slow after about six late responses, not after
     // a single one.
-    const boundedMs = Math.min(tookMs, 2 * this.#preset.slowMs);
+    const { slowMs } = this.#presetFor(record);
+    const boundedMs = Math.min(tookMs, 2 * slowMs);
     const smoothedMs = record.answerMs ?? 0;
     record.answerMs = smoothedMs + (boundedMs - smoothedMs) * RESPONSE_WEIGHT;
-    const limitMs = record.isSlow ? this.#preset.slowMs / 2 : this.#preset.slowMs;
+    const limitMs = record.isSlow ? slowMs / 2 : slowMs;
     record.isSlow = record.answerMs > limitMs;
   }
 

@@ -70,12 +70,14 @@ const loadExtension = fc.record(
   },
   plain,
 );
+const lag = fc.record({ node: fc.nat(2 ** 21 - 1), seconds: fc.nat() }, plain);
 const report = fc.record(
   {
     conditions: fc.nat(),
     brokenLinks: fc.array(fc.nat(2 ** 21 - 1), { maxLength: BROKEN_LINKS_MAX }),
+    lags: fc.array(lag, { minLength: 1, maxLength: 3 }),
   },
-  plain,
+  { ...plain, requiredKeys: ['conditions', 'brokenLinks'] },
 );
 const reportingExtension = fc.tuple(loadExtension, report).map(([extension, reported]) => {
   return { ...extension, report: reported };
@@ -169,6 +171,10 @@ test('a report costs bytes only if it is not empty, and earlier releases skip it
   const bytes = encodeWith({ report: { conditions: 5, brokenLinks: [0, 9] } });
   deepEqual(firstReleaseMembers(bytes), [7, 2 ** 21 + 7, 2 ** 22 + 7]);
   ok(bytes.toString('hex').endsWith('878080020500' + '0100000a00'));
+  const lags = [{ node: 9, seconds: 20 }];
+  const lagging = encodeWith({ report: { conditions: 0, brokenLinks: [], lags } });
+  deepEqual(firstReleaseMembers(lagging), [7, 2 ** 21 + 7, 3 * 2 ** 21 + 7]);
+  ok(lagging.toString('hex').endsWith('878080031400' + '0900000000'));
 });
 
 /**

@@ -19,17 +19,20 @@
 //   heartbeats  varint count │ heartbeat*
 //   stamp       varint member │ varint generation │ varint 2 · version + hasLeft
 //   heartbeat   stamp │ varint epoch │ u8 flags: 1 rejects writes │ u8 free disk space in per cent
-//               varint timer lateness in ms │ varint requests per second │ extension? │ report?
+//               varint timer lateness in ms │ varint requests per second
+//               extension? │ report? │ lag*
 //   extension   varint 2^21 + member │ varint round trip in ms
 //               varint 2 · stalled groups + whether the member reports its conditions
 //               varint hints │ u8 flags: 1 rebuilding │ u8 busy in per cent
 //               varint data in per cent │ varint rejections per second
 //   report      varint 2^22 + member │ varint conditions │ u8 0 │ link │ u8 0 │ u8 0 │ link │ link
 //   link        varint 1 + the node number at the other end of a broken link, or 0
+//   lag         varint 3 · 2^21 + member │ varint seconds │ u8 0
+//               varint the number of a node in the data center that lags │ 4 · u8 0
 //
-// The load extension and the report are encoded and counted as the heartbeats of members that
-// cannot exist, because node numbers have 21 bits. So earlier releases skip them. An empty report
-// is left out.
+// The load extension, the report and the lags are encoded and counted as the heartbeats of members
+// that cannot exist, because node numbers have 21 bits. So earlier releases skip them. An empty
+// report is left out.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 
@@ -122,6 +125,14 @@ export interface SelfReport {
   readonly conditions: number;
   /** The node numbers of up to BROKEN_LINKS_MAX running members with which it exchanges no data. */
   readonly brokenLinks: readonly number[];
+  /** The data centers that are behind the member's writes; absent if none is. */
+  readonly lags?: readonly ReportedLag[];
+}
+
+export interface ReportedLag {
+  /** The number of any node in the data center. */
+  readonly node: number;
+  readonly seconds: number;
 }
 
 export const BROKEN_LINKS_MAX = 3;
@@ -148,9 +159,10 @@ export const IDLE: Load = {
 
 const KINDS = ['digest', 'answer', 'closing', 'answer with a clock'] as const;
 const REJECTS_WRITES = 1;
-/** Offsets that are added to a member's node number to mark its load extension and its report. */
+/** Offsets that are added to a member's node number to mark the entries that follow it. */
 const EXTENSION_OFFSET = 2 ** 21;
 const REPORT_OFFSET = 2 ** 22;
+const LAG_OFFSET = 3 * 2 ** 21;
 /**
  * Maximum generation: milliseconds up to the year 10889. A refuted generation plus one can still be
  * encoded.
@@ -213,14 +225,18 @@ function entryBytes(entry: Heartbeat): number {
   return stampBytes(entry) + varintBytes(epoch) + loadBytes;
 }
 
-/** Returns a heartbeat, followed by the entries that carry its extension and its report. */
+/**
+ * Returns a heartbeat, followed by the entries that carry its extension, its report and its lags.
+ */
 function entriesOf(heartbeat: Heartbeat): Heartbeat[] {
   const { member, load } = heartbeat;
   if (load.busyPercent === undefined) return [heartbeat];
   const entries = [heartbeat, encodeExtension(member, load)];
   const { report = EMPTY_REPORT } = load;
   const isEmpty = report.conditions === 0 && report.brokenLinks.length === 0;
-  return isEmpty ? entries : [...entries, encodeReport(member, report)];
+  if (!isEmpty) entries.push(encodeReport(member, report));
+  for (const lag of report.lags ?? []) entries.push(encodeLag(member, lag));
+  return entries;
 }
 
 function encodeExtension(member: number, load: Load): Heartbeat {
@@ -249,6 +265,17 @@ function encodeReport(member: number, { conditions, brokenLinks }: SelfReport): 
     hasLeft: false,
     epoch: first,
     load: { ...IDLE, freePercent: 0, lateMs: second, requestsPerSecond: third },
+  };
+}
+
+function encodeLag(member: number, { node, seconds }: ReportedLag): Heartbeat {
+  return {
+    member: LAG_OFFSET + member,
+    generation: seconds,
+    version: 0,
+    hasLeft: false,
+    epoch: node,
+    load: { ...IDLE, freePercent: 0 },
   };
 }
 
@@ -309,23 +336,28 @@ function readStamp(r: ByteReader): Stamp {
   return { member, generation, version: Math.floor(state / 2), hasLeft: state % 2 === 1 };
 }
 
-/** Reads heartbeats, merging each extension and each report into the preceding heartbeat. */
+/** Reads heartbeats, merging each extension, report and lag into the preceding heartbeat. */
 function readHeartbeats(r: ByteReader): Heartbeat[] {
   const heartbeats: Heartbeat[] = [];
   for (const entry of readAll(r, readHeartbeat)) {
     const last = heartbeats.at(-1);
     if (entry.member < EXTENSION_OFFSET) heartbeats.push(entry);
     else if (last !== undefined) {
-      const added = decodeAddition(entry, entry.member - last.member);
+      const added = decodeAddition(entry, last);
       heartbeats[heartbeats.length - 1] = { ...last, load: { ...last.load, ...added } };
     }
   }
   return heartbeats;
 }
 
-function decodeAddition(entry: Heartbeat, offset: number): Partial<Load> {
+function decodeAddition(entry: Heartbeat, { load, member }: Heartbeat): Partial<Load> {
+  const offset = entry.member - member;
   if (offset === EXTENSION_OFFSET) return decodeExtension(entry);
-  return offset === REPORT_OFFSET ? { report: decodeReport(entry) } : {};
+  if (offset === REPORT_OFFSET) return { report: decodeReport(entry) };
+  if (offset !== LAG_OFFSET) return {};
+  const { report = EMPTY_REPORT } = load;
+  const lags = [...(report.lags ?? []), { node: entry.epoch, seconds: entry.generation }];
+  return { report: { ...report, lags } };
 }
 
 function decodeExtension({ epoch, generation, hasLeft, load, version }: Heartbeat): Partial<Load> {

@@ -34,7 +34,22 @@ export interface GossipPreset {
   readonly slowMs: number;
   /** Maximum message size. The most outdated entries are sent first, and the rest waits. */
   readonly messageBytesMax: number;
+  /** The preset for the members of the node's own data center, if the cluster has several. */
+  readonly near?: GossipPreset;
 }
+
+/** The preset for one data center. Its 1,400-byte messages fit into one packet. */
+const LAN = {
+  intervalMs: 250,
+  fanOut: 3,
+  answerMs: 500,
+  pauseMs: 1_400,
+  silenceMs: 1_100,
+  silenceMsMin: 400,
+  deviationMsMin: 80,
+  slowMs: 250,
+  messageBytesMax: 1_400,
+} as const satisfies GossipPreset;
 
 export const GOSSIP_PRESETS = {
   /** The preset for all nodes on one machine, which may be busy. */
@@ -49,18 +64,7 @@ export const GOSSIP_PRESETS = {
     slowMs: 250,
     messageBytesMax: 8_192,
   },
-  /** The preset for one data center. Its 1,400-byte messages fit into one packet. */
-  lan: {
-    intervalMs: 250,
-    fanOut: 3,
-    answerMs: 500,
-    pauseMs: 1_400,
-    silenceMs: 1_100,
-    silenceMsMin: 400,
-    deviationMsMin: 80,
-    slowMs: 250,
-    messageBytesMax: 1_400,
-  },
+  lan: LAN,
   /** The preset for distant data centers with round trips of 300 ms and some packet loss. */
   wan: {
     intervalMs: 1_000,
@@ -72,6 +76,7 @@ export const GOSSIP_PRESETS = {
     deviationMsMin: 300,
     slowMs: 1_500,
     messageBytesMax: 1_400,
+    near: LAN,
   },
 } as const satisfies Record<string, GossipPreset>;
 

@@ -105,7 +105,10 @@ export class Gossip {
   readonly #pendingExchanges = new Map<number, PendingExchange>();
   #lastExchange: number;
   #nextRoundMs: number;
+  #nextFarRoundMs = 0;
   #exchangesLost = 0;
+  /** The members of each other data center. */
+  #farMembers: readonly (readonly number[])[] = [];
 
   constructor(options: GossipOptions) {
     const { members, preset, nowMs } = options;
@@ -125,7 +128,7 @@ export class Gossip {
     this.#expireExchanges(nowMs);
     this.detector.tick(nowMs);
     if (nowMs < this.#nextRoundMs && !this.#isEager(nowMs)) return [];
-    const { intervalMs, pauseMs } = this.#options.preset;
+    const { intervalMs, pauseMs } = this.#nearPreset ?? this.#options.preset;
     // Eager rounds run ahead of the schedule. The pause after them must not look like a failure.
     const dueMs = Math.min(this.#nextRoundMs + intervalMs, nowMs + pauseMs / 2);
     this.#nextRoundMs = Math.max(dueMs, nowMs);
@@ -181,6 +184,18 @@ export class Gossip {
     this.#options = { ...this.#options, preset };
     this.detector.setPreset(preset);
     this.#table.setMessageBytesMax(preset.messageBytesMax);
+  }
+
+  /** Sets the data center of each member; undefined for members that have left permanently. */
+  setDataCenters(dataCenters: readonly (string | undefined)[]): void {
+    const home = dataCenters[this.#options.self];
+    const far = [...dataCenters.keys()].filter((member) => {
+      return dataCenters[member] !== undefined && dataCenters[member] !== home;
+    });
+    this.#farMembers = [...Map.groupBy(far, (member) => dataCenters[member]).values()];
+    for (const [member, dataCenter] of dataCenters.entries()) {
+      this.detector.setNear(member, far.length > 0 && dataCenter === home);
+    }
   }
 
   /** Appends members to the list. Existing members keep their indexes. */
@@ -259,7 +274,7 @@ export class Gossip {
 
   #expireExchanges(nowMs: number): void {
     for (const [exchange, { to, startedMs }] of this.#pendingExchanges) {
-      if (nowMs - startedMs < this.#options.preset.answerMs) return;
+      if (nowMs - startedMs < this.detector.presetOf(to).answerMs) continue;
       this.#pendingExchanges.delete(exchange);
       this.#exchangesLost += 1;
       this.detector.recordTimeout(to, startedMs, nowMs);
@@ -269,6 +284,11 @@ export class Gossip {
   #isEager(nowMs: number): boolean {
     if (nowMs - this.#options.nowMs > EAGER_MS) return false;
     return this.#listOthers((member) => this.detector.state(member) === 'unheard').length > 0;
+  }
+
+  /** The preset of the rounds within the own data center, if they have their own pace. */
+  get #nearPreset(): GossipPreset | undefined {
+    return this.#farMembers.length > 0 ? this.#options.preset.near : undefined;
   }
 
   get #isSmall(): boolean {
@@ -293,16 +313,37 @@ export class Gossip {
     return this.detector.state(member) === 'alive' && this.detector.phi(member, nowMs) === 0;
   }
 
-  /** Picks random live members, and at least one member that is down, in case it has recovered. */
+  /**
+   * Distant data centers get fewer exchanges. One member of each is enough, because it spreads the
+   * news there. A small cluster still reaches every member.
+   */
   #choosePartners(nowMs: number): number[] {
-    const { fanOut } = this.#options.preset;
+    const { fanOut, intervalMs } = this.#options.preset;
+    const others = this.#listOthers(() => true);
+    if (this.#nearPreset === undefined || this.#isEager(nowMs)) {
+      return this.#chooseAmong(others, fanOut, nowMs);
+    }
+    const far = this.#farMembers.flat();
+    const near = others.filter((member) => !far.includes(member));
+    const partners = this.#chooseAmong(near, fanOut, nowMs);
+    if (nowMs < this.#nextFarRoundMs) return partners;
+    this.#nextFarRoundMs = Math.max(this.#nextFarRoundMs + intervalMs, nowMs + intervalMs / 2);
+    const count = this.#isSmall ? fanOut : 1;
+    return [
+      ...partners,
+      ...this.#farMembers.flatMap((each) => this.#chooseAmong(each, count, nowMs)),
+    ];
+  }
+
+  /** Picks random live members, and at least one member that is down, in case it has recovered. */
+  #chooseAmong(members: readonly number[], fanOut: number, nowMs: number): number[] {
     const { detector } = this;
     const isEager = this.#isEager(nowMs);
     const isCandidate = (member: number) => {
       return detector.isAlive(member) || (isEager && detector.state(member) === 'unheard');
     };
-    const chosen = this.#pickRandom(this.#listOthers(isCandidate), fanOut);
-    const missing = this.#listOthers((member) => {
+    const chosen = this.#pickRandom(members.filter(isCandidate), fanOut);
+    const missing = members.filter((member) => {
       return !isCandidate(member) && detector.state(member) !== 'left';
     });
     return [...chosen, ...this.#pickRandom(missing, Math.max(1, fanOut - chosen.length))];

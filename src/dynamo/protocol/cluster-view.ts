@@ -1,12 +1,11 @@
-// The cluster as replication sees it: which nodes own a slot, which seem alive, and how to send
-// them requests. The node implements ClusterView with the ring and its member table
-// (node/cluster-map.ts), and Peers over the network (node/transport/remote-peers.ts).
+// The cluster as replication sees it: which nodes own a slot, which seem alive, and in which data
+// center they are. The node implements ClusterView with the ring and its member table
+// (node/cluster-map.ts).
 
 import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
 import type { SlotSet, SlotSpan } from '../../base/slot-set.ts';
 import type { MemberIndex } from './addressing.ts';
 import type { Keyspace } from './keyspace.ts';
-import type { RelayableRequest, Reply, Request } from './messages/messages.ts';
 
 export interface ClusterView {
   readonly self: MemberIndex;
@@ -106,7 +105,7 @@ export interface ClusterView {
   isAlive(member: MemberIndex): boolean;
   /**
    * Whether the member has responded to nothing for a while, although a request waited for it (see
-   * PeerCall.endsOnSilence). That is known sooner than that it is down, but is less certain.
+   * OutgoingRequest.endsOnSilence). That is known sooner than that it is down, but is less certain.
    */
   isSilent(member: MemberIndex): boolean;
   /** Whether the member seems down only because this node has just started. */
@@ -155,76 +154,6 @@ export interface OtherSide {
   readonly primaries: readonly MemberIndex[];
 }
 
-/**
- * Yields the currently available fallbacks in order of preference, or none if the keyspace is
- * strict. Members with a full disk come last, because they may have room again. With `dataCenter`,
- * yields only members of that data center. Each member is checked when the generator reaches it.
- */
-export function* availableFallbacks(
-  view: ClusterView,
-  keyspace: Keyspace,
-  slot: Slot,
-  dataCenter?: string,
-): Generator<MemberIndex, undefined> {
-  if (!keyspace.isSloppy) return;
-  const full: MemberIndex[] = [];
-  const holders = view.holders(keyspace, slot);
-  for (const member of view.fallbacks(keyspace, slot)) {
-    const isInDataCenter = dataCenter === undefined || view.dataCenterOf(member) === dataCenter;
-    if (!isInDataCenter || member === view.self || !view.isAlive(member)) continue;
-    if (holders.includes(member)) continue;
-    if (view.rejectsWrites(member)) full.push(member);
-    else yield member;
-  }
-  yield* full;
-}
-
-/** Whether another member could currently store a write in place of `primary`. */
-export function hasFallback(
-  view: ClusterView,
-  keyspace: Keyspace,
-  slot: Slot,
-  primary: MemberIndex,
-): boolean {
-  const where = fallbackDataCenter(view, keyspace, primary);
-  return availableFallbacks(view, keyspace, slot, where).next().done !== true;
-}
-
-/**
- * Returns the members that coordinate if no primary seems alive, or none if the keyspace is strict.
- * There are at most N, because each of them may create dots for writes of the slot.
- */
-export function fallbackCoordinators(
-  view: ClusterView,
-  keyspace: Keyspace,
-  slot: Slot,
-): readonly MemberIndex[] {
-  return keyspace.isSloppy ? view.fallbacks(keyspace, slot).slice(0, keyspace.n) : [];
-}
-
-/** Returns the members that may currently coordinate requests for the slot. */
-export function coordinators(
-  view: ClusterView,
-  keyspace: Keyspace,
-  slot: Slot,
-): readonly MemberIndex[] {
-  const isOrphaned = view.firstLivePrimary(keyspace, slot) === undefined;
-  const others = isOrphaned ? fallbackCoordinators(view, keyspace, slot) : [];
-  return others.length > 0 ? others : view.primaries(keyspace, slot);
-}
-
-/**
- * Returns the data center from which a fallback for `primary` must come, or undefined if any is
- * allowed.
- */
-export function fallbackDataCenter(
-  view: ClusterView,
-  { copies }: Keyspace,
-  primary: MemberIndex,
-): string | undefined {
-  return copies === undefined ? undefined : view.dataCenterOf(primary);
-}
-
 /** Returns the members reordered so that those in this node's data center come first. */
 export function localFirst(
   view: ClusterView,
@@ -237,6 +166,14 @@ export function localFirst(
 export function areLocal(view: ClusterView, members: readonly MemberIndex[]): boolean {
   const home = view.dataCenterOf(view.self);
   return members.every((member) => view.dataCenterOf(member) === home);
+}
+
+/** Whether any present member is in another data center. */
+export function hasOtherDataCenters(view: ClusterView): boolean {
+  for (let member = 0; member < view.memberCount; member++) {
+    if (view.isPresent(member) && !areLocal(view, [member])) return true;
+  }
+  return false;
 }
 
 /**
@@ -256,91 +193,15 @@ export function byDataCenter(
   return [...groups.values()];
 }
 
-export type PeerResponse = Reply | Lost;
-
-/**
- * Means that no response will arrive. If `wasSent` is false, the request certainly never reached
- * the member.
- */
-export interface Lost {
-  readonly kind: 'lost';
-  readonly wasSent: boolean;
-}
-
-/**
- * A request to one or more members, with its timeout and callbacks. Each member either responds or
- * counts as lost.
- */
-export interface PeerCall {
-  readonly request: Request;
-  /**
-   * Timeout in milliseconds, after which members that have not responded count as lost. With
-   * Infinity, the request costs nothing while it waits, and the caller must watch the members.
-   */
-  readonly budgetMs: number;
-  /** Called synchronously with a function that makes the members count as lost at once. */
-  readonly onOpen?: (giveUp: () => void) => void;
-  /**
-   * Whether the request's only member counts as lost as soon as it is down or silent. A member
-   * that is late is probed meanwhile, so it may take the whole budget if it responds to the probes.
-   */
-  readonly endsOnSilence?: boolean;
-  /** With `endsOnSilence`, called repeatedly while the member does not even answer a probe. */
-  readonly onUnanswered?: (() => void) | undefined;
-  /**
-   * Called once for each member that the request was sent to, and never synchronously within
-   * sendRequest().
-   */
-  readonly onResponse: (member: MemberIndex, response: PeerResponse) => void;
-  /**
-   * If a member has not responded after this many milliseconds, onSlow is called once, shortly
-   * afterwards.
-   */
-  readonly slowAfterMs?: number;
-  readonly onSlow?: () => void;
-  /**
-   * Whether the request is sent before the end of the event-loop tick, along with everything queued
-   * for the same member.
-   */
-  readonly leavesAtOnce?: boolean;
-}
-
-/** A call that another member may relay, because its request is idempotent. */
-export interface RelayableCall extends PeerCall {
-  readonly request: RelayableRequest;
-}
-
-export interface RequestSender {
-  sendRequest(members: readonly MemberIndex[], call: PeerCall): void;
-}
-
-export interface Peers extends RequestSender {
-  /**
-   * Returns the clock value that this node reports to peers: monotonic milliseconds from an origin
-   * that differs after each start.
-   */
-  clockMs(): number;
-  /**
-   * Like sendRequest(), for members behind a link that the request should cross only once. One
-   * member receives the request and relays it to the other members, and each responds directly. If
-   * a member does not respond in the usual time, or its relay is lost, the request is sent to it
-   * directly.
-   */
-  requestThrough(members: readonly MemberIndex[], call: RelayableCall): void;
-}
-
-export type CallOptions = Pick<PeerCall, 'endsOnSilence' | 'onOpen' | 'onUnanswered'>;
-
-/** Sends a request to one member and resolves with its response. Never rejects. */
-export function callPeer(
-  peers: RequestSender,
+/** Returns the other candidates in the member's data center that can store a copy at once. */
+export function listNeighbours(
+  view: ClusterView,
   member: MemberIndex,
-  request: Request,
-  budgetMs: number,
-  options?: CallOptions,
-): Promise<PeerResponse> {
-  return new Promise((resolve) => {
-    const onResponse = (_: MemberIndex, response: PeerResponse) => resolve(response);
-    peers.sendRequest([member], { request, budgetMs, onResponse, ...options });
+  candidates: readonly MemberIndex[],
+): MemberIndex[] {
+  const dataCenter = view.dataCenterOf(member);
+  return candidates.filter((each) => {
+    if (each === member || view.dataCenterOf(each) !== dataCenter) return false;
+    return view.isAlive(each) && !view.rejectsWrites(each) && !view.isRebuilding(each);
   });
 }

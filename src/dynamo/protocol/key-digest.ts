@@ -96,7 +96,8 @@ export class DigestSum implements Digest {
   }
 }
 
-function digestOfKey(seed: number, { keyspace, key }: KeyAt): Digest {
+/** A hash of the key alone. */
+export function digestOfKey(seed: number, { keyspace, key }: KeyAt): Digest {
   let high = mixHigh(seed, keyspace);
   let low = mixLow(~seed, key.length);
   for (let i = 0; i < key.length; i++) {

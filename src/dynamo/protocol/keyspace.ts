@@ -102,6 +102,10 @@ export interface Keyspace {
 /** The settings that decide which replicas a request reaches. */
 export type Quorums = Pick<Keyspace, 'n' | 'copies' | 'r' | 'w'>;
 
+export function spansDataCenters({ copies }: Pick<Keyspace, 'copies'>): boolean {
+  return copies !== undefined && Object.keys(copies).length > 1;
+}
+
 export function quorumsOf({ n, copies, r, w }: Quorums): Quorums {
   return { n, copies, r, w };
 }
@@ -331,5 +335,10 @@ export function formatKeyspaceNames(keyspaces: readonly Keyspace[]): string {
   return hasPlain ? `${names}, and the databases up to ${DATABASES - 1}` : names;
 }
 
+/** A keyspace with records of the node itself, and without keys of clients. */
+export type RecordKeyspace = KeyspaceNumber & { readonly hasRecords: true };
+
+/** The reserved keyspace that stores hints. No configured keyspace can use this number. */
+export const HINTS_KEYSPACE = 254 as RecordKeyspace;
 /** The internal keyspace for purge watermarks and other metadata. No configuration can use it. */
-export const PURGE_KEYSPACE = 255 as KeyspaceNumber;
+export const PURGE_KEYSPACE = 255 as RecordKeyspace;

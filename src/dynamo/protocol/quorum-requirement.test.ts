@@ -6,8 +6,8 @@ import { ReadQuorum } from '../replication/quorum/read-quorum.ts';
 import { WriteQuorum } from '../replication/quorum/write-quorum.ts';
 import { type ConsistencyLevel, LEVEL_NAMES } from './consistency-level.ts';
 import {
-  countsTowardClause,
   intersects,
+  isMetBy,
   limitedTo,
   type MemberLocations,
   parseConsistencyLevel,
@@ -130,15 +130,28 @@ for (const [level, drawing, replies, state] of WRITES) {
   });
 }
 
+test('one of two local copies suffices together with a majority of all copies', () => {
+  const stateAfter = (replies: string) =>
+    writeAfter('local-quorum', 'eewew', replies, 'west').state();
+  deepEqual(['..+.+', '++-.+', '++..+', '+.-.+', '++.+.', '--+.-', '++-+-'].map(stateAfter), [
+    ...['reached', 'reached', 'reached', 'waiting', 'waiting', 'impossible', 'impossible'],
+  ]);
+});
+
 test('the progress of an unmet quorum is that of its first unmet clause', () => {
   const write = writeAfter('each-quorum', 'eewew', '++.+.');
   deepEqual(write.progress(), { dataCenter: 'west', needed: 2, got: 0 });
   deepEqual(writeAfter('quorum', 'eewew', '+....').progress(), { needed: 3, got: 1 });
 });
 
-function writeAfter(level: ConsistencyLevel, drawing: string, replies: string): WriteQuorum {
+function writeAfter(
+  level: ConsistencyLevel,
+  drawing: string,
+  replies: string,
+  home = 'east',
+): WriteQuorum {
   const places = parseLocations(drawing);
-  const need = requirementOf(EAST_3_WEST_2, { letter: 'W', level, home: 'east' });
+  const need = requirementOf(EAST_3_WEST_2, { letter: 'W', level, home });
   const quorum = new WriteQuorum(need, places.members, places, true);
   for (const [member, response] of [...replies].entries()) {
     if (response === '+') quorum.addAck(member);
@@ -254,12 +267,11 @@ function satisfyingSets(
   const { members } = places;
   const sets = Array.from({ length: 1 << members.length }, (_, set) => set);
   return sets.filter((set) => {
-    return need.every((clause) => {
-      const held = members.filter(
-        (member) => set & (1 << member) && countsTowardClause(clause, places, member),
-      );
-      return held.length >= clause.needed;
-    });
+    return isMetBy(
+      need,
+      members.filter((member) => set & (1 << member)),
+      places,
+    );
   });
 }
 

@@ -9,6 +9,10 @@
 //                             local-quorum    2 of east, if the client asked a node in east
 //                             each-quorum     2 of east and 2 of west
 //
+// With two copies in a data center, `local-quorum` would need both. So half of an even number of
+// local replicas also suffices, together with a majority of all replicas. Such a quorum intersects
+// every local majority, and every other quorum of its kind.
+//
 // A read sees every acknowledged write if each set of replicas that meets the requirement of the
 // read intersects each set that meets the requirement of the write. quorum-requirement.test.ts
 // checks this by enumeration.
@@ -25,6 +29,8 @@ export interface Clause {
   readonly among?: readonly MemberIndex[];
   /** Number of responses to wait for, at least 1. */
   readonly needed: number;
+  /** If present, one response fewer suffices once this many replicas have responded anywhere. */
+  readonly orMajority?: number | undefined;
 }
 
 /**
@@ -80,7 +86,7 @@ export function requirementOf(
     case 'all':
       return fromAny(n);
     case 'local-quorum':
-      return [clauseOf(home, localCopies(keyspace, home))];
+      return [localClauseOf(keyspace, home)];
     case 'each-quorum': {
       const copies = countedCopies(keyspace, level);
       return Object.entries(copies).map(([name, count]) => clauseOf(name, count));
@@ -120,6 +126,56 @@ export function countsTowardClause(
   return dataCenter === undefined || locations.dataCenterOf(member) === dataCenter;
 }
 
+/** Whether the clause is met. `count` returns the number of responses that a clause counts. */
+export function isMet(clause: Clause, count: (clause: Clause) => number): boolean {
+  if (count(clause) >= clause.needed) return true;
+  return listSubstitutes(clause)?.every((each) => count(each) >= each.needed) ?? false;
+}
+
+/** Whether responses from these members meet every clause. */
+export function isMetBy(
+  need: QuorumRequirement,
+  members: readonly MemberIndex[],
+  locations: MemberLocations,
+): boolean {
+  const count = (clause: Clause) => {
+    return members.filter((member) => countsTowardClause(clause, locations, member)).length;
+  };
+  return need.every((clause) => isMet(clause, count));
+}
+
+/** Returns the clauses that together replace a clause with `orMajority`. */
+export function listSubstitutes(clause: Clause): QuorumRequirement | undefined {
+  if (clause.orMajority === undefined) return undefined;
+  const { orMajority, dataCenter, needed, ...members } = clause;
+  return [
+    { ...members, ...(dataCenter !== undefined && { dataCenter }), needed: needed - 1 },
+    { ...members, needed: orMajority },
+  ];
+}
+
+/** Returns the substitutes of the clause if only they can be met, and otherwise the clause. */
+export function substituteIfShort(
+  clause: Clause,
+  count: (clause: Clause) => number,
+): QuorumRequirement {
+  const isShort = count(clause) < clause.needed && isMet(clause, count);
+  return (isShort && listSubstitutes(clause)) || [clause];
+}
+
+/** Number of primaries that the clause counts and that seem alive. */
+export function countAlive(
+  view: MemberLocations & { isAlive(member: MemberIndex): boolean },
+  primaries: readonly MemberIndex[],
+  clause: Clause,
+) {
+  let alive = 0;
+  for (const member of primaries) {
+    if (countsTowardClause(clause, view, member) && view.isAlive(member)) alive += 1;
+  }
+  return alive;
+}
+
 /** Returns a copy of the requirement that counts only responses from the given members. */
 export function restrictToMembers(
   need: QuorumRequirement,
@@ -137,7 +193,10 @@ export function limitedTo(
   count: (clause: Clause) => number,
 ): QuorumRequirement {
   const within = need
-    .map((clause) => ({ ...clause, needed: Math.min(clause.needed, count(clause)) }))
+    .flatMap((clause) => substituteIfShort(clause, count))
+    .map(({ orMajority: _, ...clause }) => {
+      return { ...clause, needed: Math.min(clause.needed, count(clause)) };
+    })
     .filter(({ needed }) => needed > 0);
   return within.length > 0 ? within : fromAny(1);
 }
@@ -194,6 +253,13 @@ export function fromAny(needed: number): QuorumRequirement {
 
 function clauseOf(dataCenter: string, copies: number): Clause {
   return { dataCenter, needed: majority(copies) };
+}
+
+function localClauseOf(keyspace: ReplicaCounts, home: string): Clause {
+  const copies = localCopies(keyspace, home);
+  const clause = clauseOf(home, copies);
+  const hasSubstitutes = copies % 2 === 0 && keyspace.n > copies;
+  return hasSubstitutes ? { ...clause, orMajority: majority(keyspace.n) } : clause;
 }
 
 function localCopies(keyspace: ReplicaCounts, home: string): number {

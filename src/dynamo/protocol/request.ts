@@ -7,6 +7,7 @@ import type { ErrorCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
 import type { Edit } from '../../parts/datatypes/strings/edit.ts';
 import type { ByteRange, Excerpt } from '../../parts/datatypes/strings/excerpt.ts';
+import type { KeySpan } from '../../parts/storage/engine.ts';
 import type { Dot } from '../causality/dot.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import type { Rank } from '../causality/rank.ts';
@@ -216,6 +217,11 @@ export interface FastPathRequests {
   /** The fast-path counters; absent if this implementation keeps none. */
   readonly counters?: FastPathCounters;
   /**
+   * Whether this node holds a read lease, or has asked for a lease. A server must then poll the
+   * sockets before it starts a command that has arrived (replication/register/lease-rules.ts).
+   */
+  readonly holdsLease?: boolean;
+  /**
    * Reads a key. If this returns true, it has called one of the expect methods of `answers`, and
    * will call confirm() or correct() once for that result, unless the result is final. If it
    * returns false, the request is not eligible for the fast path, nothing has happened, and the
@@ -282,6 +288,12 @@ export interface PreparedReplies {
   readonly issuer: Issuer;
   /** Maximum value size for the fast path. A larger value must be read with a GetRequest. */
   readonly valueBytesMax: number;
+  /**
+   * Lets the reads that a connection starts in one step share one reading of the clocks.
+   * The store records the lease that it has found running, and the connection clears it before it
+   * starts further commands.
+   */
+  readonly leaseCheck?: { running: object | undefined };
   /** Whether expectValue() uses only the length of the value, whose bytes may then be absent. */
   readonly ignoresValue?: boolean;
   /** The ranges of the read that is being offered. */
@@ -474,4 +486,13 @@ export interface KeyRequests {
   readonly isFull: boolean;
   read(index: number): void;
   write(index: number, change: Change): void;
+}
+
+/**
+ * Like FastPathRequests, but only for keys that this node coordinates: it never forwards a request.
+ */
+export interface LocalRequests {
+  get(key: KeySpan, replies: PreparedReplies): boolean;
+  put(key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean;
+  load(key: KeySpan): Promise<void> | undefined;
 }

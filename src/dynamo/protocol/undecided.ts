@@ -2,7 +2,7 @@
 
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { OUTAGE_FIX } from '../../base/link-fault.ts';
-import type { PeerResponse } from './cluster-view.ts';
+import type { PeerResponse } from './peers.ts';
 import { UNDECIDED_CAUSE } from './request.ts';
 
 export const UNDECIDED_TRANSACTION = new KvorumError(

@@ -4,30 +4,30 @@ import { fromMillis } from '../causality/hybrid-clock.ts';
 import {
   BACKGROUND,
   type Circumstances,
+  createPeerIssuer,
   findCutoff,
   findOpenCutoff,
   type Issuer,
   judgeWrite,
-  PEER,
-  peerWith,
   WAITING_CLIENT,
 } from './write-guard.ts';
 
 const CUTOFF = 100;
+const ORDINARY: Circumstances = { isResuming: false, isHeldUp: false, overwrittenTime: 0 };
 const CIRCUMSTANCES: readonly Circumstances[] = [
-  { isResuming: true },
-  { isHeldUp: true },
-  { overwrittenTime: CUTOFF },
-  { overwrittenTime: CUTOFF + 1 },
+  { ...ORDINARY, isResuming: true },
+  { ...ORDINARY, isHeldUp: true },
+  { ...ORDINARY, overwrittenTime: CUTOFF },
+  { ...ORDINARY, overwrittenTime: CUTOFF + 1 },
 ];
 
 test('only a value after the cutoff drops a write, and only an unknown client delays it', () => {
   const judge = (issuer: Issuer) => CIRCUMSTANCES.map((each) => judgeWrite(issuer, each));
   deepEqual(judge(WAITING_CLIENT), ['wait', 'run', 'run', 'run']);
-  deepEqual(judge(PEER), ['run', 'wait', 'run', 'run']);
+  deepEqual(judge(createPeerIssuer(0)), ['run', 'wait', 'run', 'run']);
   deepEqual(judge(BACKGROUND), ['run', 'run', 'run', 'run']);
   deepEqual(judge({ kind: 'client', cutoff: CUTOFF }), ['run', 'run', 'run', 'drop']);
-  deepEqual(judge(peerWith(CUTOFF)), ['run', 'run', 'run', 'drop']);
+  deepEqual(judge(createPeerIssuer(0, CUTOFF)), ['run', 'run', 'run', 'drop']);
 });
 
 test('a cutoff is the earliest time at which the client may have written elsewhere', () => {

@@ -4,14 +4,13 @@
 // A client that times out closes its connection, but so does a client that has merely sent its last
 // command. So the end of a connection drops nothing. If it comes after a pause of the node or after
 // a long wait, the client gets a _cutoff_: the time from which it may have written elsewhere. Its
-// writes carry the cutoff, and are dropped only where they meet a value with a later time
-// (replication/replica/stale-writes.ts).
+// writes carry the cutoff, and are dropped only where they meet a value with a later time.
 //
 // Some clients time out without closing. So after a long pause, the commands that have waited on an
 // open connection get a cutoff too.
 //
-// Every write names its _issuer_. judgeWrite() is called wherever a write gets its time or its log
-// position, or leaves its node.
+// Every write names its _issuer_. replication/replica/stale-write-guard.ts applies these rules when
+// a write gets its time or its log position, and when it leaves or reaches a node.
 
 import { KvorumError } from '../../base/errors.ts';
 import { fromMillis, type HybridTime, limitLag } from '../causality/hybrid-clock.ts';
@@ -37,33 +36,41 @@ export interface Releases {
   hasRelease(release: number): boolean;
 }
 
-export interface Issuer {
-  /**
-   * `client`: a client of this node. `peer`: another node, which alone knows whether its client
-   * still waits. `background`: work that has no client, or that yields to newer values by itself.
-   */
-  readonly kind: 'client' | 'peer' | 'background';
+interface WithCutoff {
   /** Set once the client may have given up. Read it after each wait. */
   readonly cutoff: HybridTime | undefined;
 }
 
-/** A client that cannot leave, or whose request writes nothing. */
-export const WAITING_CLIENT: Issuer = { kind: 'client', cutoff: undefined };
-export const PEER: Issuer = { kind: 'peer', cutoff: undefined };
-export const BACKGROUND: Issuer = { kind: 'background', cutoff: undefined };
-
-export function peerWith(cutoff: HybridTime | undefined): Issuer {
-  return cutoff === undefined ? PEER : { kind: 'peer', cutoff };
+/** A client of this node, or work that has no client or that yields to newer values by itself. */
+export interface LocalIssuer extends WithCutoff {
+  readonly kind: 'client' | 'background';
 }
 
-/** What the place that asks knows about a write. */
+/** Another node, which alone knows whether its client still waits. */
+export interface PeerIssuer extends WithCutoff {
+  readonly kind: 'peer';
+  /** When the write has left that node, by the monotonic clock of this node. */
+  readonly departedMs: number;
+}
+
+export type Issuer = LocalIssuer | PeerIssuer;
+
+/** A client that cannot leave, or whose request writes nothing. */
+export const WAITING_CLIENT: Issuer = { kind: 'client', cutoff: undefined };
+export const BACKGROUND: Issuer = { kind: 'background', cutoff: undefined };
+
+export function createPeerIssuer(departedMs: number, cutoff?: HybridTime): Issuer {
+  return { kind: 'peer', cutoff, departedMs };
+}
+
+/** What a node knows about a write. */
 export interface Circumstances {
   /** Whether this node is still learning which of its clients have left during a pause. */
-  readonly isResuming?: boolean;
+  readonly isResuming: boolean;
   /** Whether the write has been held up for long since it left the node of its client. */
-  readonly isHeldUp?: boolean;
+  readonly isHeldUp: boolean;
   /** The latest time among the values that it would overwrite, or UNKNOWN_TIME. */
-  readonly overwrittenTime?: HybridTime | undefined;
+  readonly overwrittenTime: HybridTime;
 }
 
 /** Stands for the time of a value that cannot be compared with a cutoff. */
@@ -73,26 +80,15 @@ export const UNKNOWN_TIME = Number.POSITIVE_INFINITY;
  * `wait`: the write goes on when it is known whether its client has left. The write of a peer is
  * refused for that, and the peer sends it again with what it knows by then.
  */
+export type Ruling = 'run' | 'wait' | 'drop';
+
 export function judgeWrite(
   { cutoff, kind }: Issuer,
-  { isHeldUp = false, isResuming = false, overwrittenTime = 0 }: Circumstances,
-): 'run' | 'wait' | 'drop' {
+  { isHeldUp, isResuming, overwrittenTime }: Circumstances,
+): Ruling {
   if (kind === 'background') return 'run';
   if (cutoff !== undefined) return overwrittenTime > cutoff ? 'drop' : 'run';
   return (kind === 'client' ? isResuming : isHeldUp) ? 'wait' : 'run';
-}
-
-/**
- * Judges a write that is about to leave its node. A receiver that cannot read the cutoff could
- * overwrite any value.
- */
-export function judgeDeparture(
-  issuer: Issuer,
-  { isResuming, onlyAdds }: { readonly isResuming: boolean; readonly onlyAdds: boolean },
-  view: Releases,
-) {
-  const isBlind = !onlyAdds && cutoffToSend(issuer, view) !== issuer.cutoff;
-  return judgeWrite(issuer, { isResuming, overwrittenTime: isBlind ? UNKNOWN_TIME : undefined });
 }
 
 /** Returns the cutoff of a write that leaves its node, if all members can read it. */

@@ -4,12 +4,13 @@ import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { testContext } from '../../../test/support/replication/test-context.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { ClusterView, PeerResponse, RequestSender } from '../protocol/cluster-view.ts';
+import type { ClusterView } from '../protocol/cluster-view.ts';
+import { LeaderClocks } from '../protocol/leader-clocks.ts';
+import type { PeerResponse, RequestSender } from '../protocol/peers.ts';
 import { fromAny } from '../protocol/quorum-requirement.ts';
 import type { GetRequest } from '../protocol/request.ts';
 import { Forwarder } from './quorum/forwarder.ts';
 import { noHedges } from './quorum/hedger.ts';
-import { LeaderClocks } from './quorum/leader-clocks.ts';
 
 const REQUEST: GetRequest = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('k') };
 const MISSING = { kind: 'got', outcome: { kind: 'missing' } } as unknown as PeerResponse;

@@ -3,18 +3,20 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { appendTo } from '../../base/lists/short-lists.ts';
+import type { Meters } from '../../dynamo/admission/request-meter.ts';
 import {
   type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
   type TransactionRequest,
 } from '../../dynamo/protocol/execution.ts';
-import { refuseDropped } from '../../dynamo/protocol/keyspace.ts';
-import type { Meters } from '../../dynamo/replication/fast-path/batch-dependencies.ts';
+import { refuseDropped, spansDataCenters } from '../../dynamo/protocol/keyspace.ts';
 import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
 import type { Proposal, ProposalResult, Submitter } from './proposals/proposal.ts';
 import type { ReplicatedLog } from './replicated-log.ts';
 
 const RESOLVED = Promise.resolve();
+/** The time of three round trips around the world, which a command for a far leader may need. */
+const FAR_MS = 1_000;
 
 export class ClientTransactions implements Submitter {
   readonly #context: ReplicationContext;
@@ -89,21 +91,32 @@ export class ClientTransactions implements Submitter {
     const { gets, puts } = this.#meters;
     const { activeSinceMs } = proposal;
     const bytes = permitBytesOf(request);
+    const isFar = spansDataCenters(this.#context.view.keyspace(request.keyspace));
+    const farMs = isFar ? farMsOf(proposal) : 0;
     // A direct command has been counted as a request of its own.
     if (outcome.kind === 'direct' || outcome.kind === 'failed') {
       const kind = outcome.kind === 'direct' ? 'forwarded' : 'error';
-      this.#meterOf(request).end(kind, 1, bytes, activeSinceMs);
+      this.#meterOf(request).end(kind, 1, bytes, activeSinceMs, farMs);
     } else if (isReadOfString(request)) {
-      gets.end(countedRead(request, outcome), 1, bytes, activeSinceMs);
+      gets.end(countedRead(request, outcome), 1, bytes, activeSinceMs, farMs);
     } else if (outcome.kind === 'executed') {
       const isUnchangedString = request.runDirectly !== undefined && outcome.receipt === undefined;
-      puts.end(isUnchangedString ? 'condition-failed' : 'ok', 1, bytes, activeSinceMs);
+      puts.end(isUnchangedString ? 'condition-failed' : 'ok', 1, bytes, activeSinceMs, farMs);
     } else puts.end(outcome.kind, 1, bytes, activeSinceMs);
   }
 
   #meterOf(request: TransactionRequest) {
     return isReadOfString(request) ? this.#meters.gets : this.#meters.puts;
   }
+}
+
+/**
+ * Returns the time that a command may have spent on long links. That includes its wait for the
+ * earlier windows of its connection, whose commands report a queue themselves.
+ */
+function farMsOf({ activeSinceMs, departedMs, wasRefused }: Proposal): number {
+  const hasLeftOnce = Number.isFinite(departedMs) && !wasRefused;
+  return FAR_MS + (hasLeftOnce ? Math.max(0, departedMs - activeSinceMs) : 0);
 }
 
 /** Such a read counts as it would without the leader. All other transactions count as writes. */

@@ -10,6 +10,7 @@
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { extraMs, transferMs } from '../../dynamo/admission/admission.ts';
 import type { Merger } from '../../dynamo/merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../../dynamo/protocol/addressing.ts';
 import type {
@@ -19,6 +20,7 @@ import type {
   WaitRequest,
 } from '../../dynamo/protocol/execution.ts';
 import { refuseDropped } from '../../dynamo/protocol/keyspace.ts';
+import type { LeaderClocks } from '../../dynamo/protocol/leader-clocks.ts';
 import type { Barrier, Command } from '../../dynamo/protocol/messages/log-commands.ts';
 import { usesKeys } from '../../dynamo/protocol/messages/log-commands.ts';
 import type {
@@ -31,7 +33,9 @@ import { type PageCommand, sizeOfTask } from '../../dynamo/protocol/messages/pag
 import type { LogsReport } from '../../dynamo/protocol/messages/snapshot-messages.ts';
 import { encodePayload } from '../../dynamo/protocol/payload.ts';
 import {
+  countAlive,
   defaultRequirement,
+  isMet,
   type Progress,
   requirementOf,
 } from '../../dynamo/protocol/quorum-requirement.ts';
@@ -45,9 +49,6 @@ import type {
   WriteRequest,
 } from '../../dynamo/protocol/request.ts';
 import type { LeaderPath, Routing } from '../../dynamo/replication/coordinator/leader-path.ts';
-import { extraMs, transferMs } from '../../dynamo/replication/load/admission.ts';
-import type { LeaderClocks } from '../../dynamo/replication/quorum/leader-clocks.ts';
-import { countAlive } from '../../dynamo/replication/quorum/located-key.ts';
 import { bytesOf, lastOf } from '../raft/log-state.ts';
 import { reportOf } from '../raft/trust.ts';
 import { markedEntriesOf } from '../raft/visibility.ts';
@@ -56,6 +57,7 @@ import type { StartedProposal } from './blocking/wait-across-groups.ts';
 import { passesCheck, respondToCheck } from './check/check-responder.ts';
 import { Coordination } from './cross-group/coordination.ts';
 import { Driver } from './log/driver.ts';
+import { FollowerLags } from './log/follower-lags.ts';
 import { Group } from './log/group.ts';
 import { Groups } from './log/groups.ts';
 import { HandOver } from './log/hand-over.ts';
@@ -77,6 +79,7 @@ import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './propo
 import { ReplyFinder } from './proposals/reply-lookup.ts';
 import { countCopies, reportApplied } from './routing/copy-count.ts';
 import { Forwarding } from './routing/forwarding.ts';
+import { HomeChecks } from './routing/home-checks.ts';
 import { type LeaderOptions, Leaders } from './routing/leaders.ts';
 import { Router } from './routing/router.ts';
 
@@ -101,6 +104,7 @@ type FailedCommand = Pick<Proposal, 'command' | 'keyspace'> & Pick<RoutedRequest
 type FailedOutcome = Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }>;
 
 export class ReplicatedLog implements LeaderPath {
+  readonly followerLags: FollowerLags;
   readonly counters = createLogCounters();
   readonly #context: LogContext;
   readonly #driver: Driver;
@@ -161,6 +165,7 @@ export class ReplicatedLog implements LeaderPath {
       context,
       clocks,
       driver,
+      groups,
       leaders,
       pass,
       replies,
@@ -171,6 +176,10 @@ export class ReplicatedLog implements LeaderPath {
       groups,
       leaders,
       forwarding,
+      homeChecks: new HomeChecks({
+        context,
+        respond: (request) => this.respond(request, context.view.self, 0),
+      }),
       coordination: new Coordination(shared, `${context.view.self}-${replies.sender.toString(36)}`),
       isAvailable: ({ command, home }, group) => this.#shortage(group, command, home) === undefined,
     });
@@ -179,6 +188,7 @@ export class ReplicatedLog implements LeaderPath {
     this.#driver = driver;
     this.#recovery = recovery;
     this.#groups = groups;
+    this.followerLags = new FollowerLags(context, groups);
     this.#handOver = handOver;
     this.#leaders = leaders;
     this.#forwarding = forwarding;
@@ -470,8 +480,10 @@ export class ReplicatedLog implements LeaderPath {
         ? defaultRequirement(keyspace, 'W', home)
         : requirementOf(keyspace, { letter: 'W', level: w, home });
     for (const clause of need ?? []) {
-      const got = countAlive(view, members, clause);
-      if (got < clause.needed && !members.some(view.isUnknown, view)) return { ...clause, got };
+      const isShort = !isMet(clause, (each) => countAlive(view, members, each));
+      if (isShort && !members.some(view.isUnknown, view)) {
+        return { ...clause, got: countAlive(view, members, clause) };
+      }
     }
     const other = this.#groups.otherSideOf(number, command.slot);
     const isGone = other === undefined || !other.id.members.some(view.isPresent, view);

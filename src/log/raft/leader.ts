@@ -14,9 +14,10 @@ import type {
   EntryCheck,
   LogEntry,
 } from '../../dynamo/protocol/messages/log-messages.ts';
-import { countUpTo, entriesAfter, epochOf, lastOf, withEntry } from './log-state.ts';
+import { bytesOf, countUpTo, entriesAfter, epochOf, lastOf, withEntry } from './log-state.ts';
 import { majorityOf, Tally } from './majority.ts';
 import { applyCommitted, changeLog, liveOthersOf, stepDown } from './member.ts';
+import { awaitsNeighbour, countReturnTicks, endAtNeighbour } from './returning-followers.ts';
 import type {
   Backlog,
   Follower,
@@ -33,6 +34,11 @@ import { shownBy } from './visibility.ts';
 
 /** Maximum number of unanswered requests to one follower. */
 const REQUESTS_MAX = 4;
+/**
+ * A far follower gets more requests as long as they are small, because an entry would otherwise
+ * wait for a long round trip before it leaves.
+ */
+const FAR_LIMITS = { requests: 192, bytes: 1024 * 1024 };
 const PROGRESS = { kind: 'progress' } as const;
 export const NO_ITEMS = Buffer.alloc(0);
 
@@ -50,6 +56,8 @@ export function becomeLeader(step: Step): void {
     sentCommitted: 0,
     sentSettled: 0,
     requests: 0,
+    requestBytes: 0,
+    hasOffer: false,
     attempt: 0,
     attemptMin: 0,
     isFailing: false,
@@ -112,6 +120,7 @@ export function noteAppended(step: Step, sent: Send, reply: AppendReply | undefi
   const follower = followerOf(raft, sent.to);
   if (follower === undefined || term !== raft.log.term) return;
   follower.requests = Math.max(0, follower.requests - 1);
+  follower.requestBytes = Math.max(0, follower.requestBytes - bytesOf(entries));
   if (reply !== undefined && reply.term > term) {
     raft.seenTerm = Math.max(raft.seenTerm, reply.term);
     stepDown(step, 'a follower has promised a later term');
@@ -261,12 +270,23 @@ function hasUnsentMessagesFor({ leader, log }: Raft, follower: Follower): boolea
   return follower.sent < lastOf(log) || follower.sentCommitted < (leader as Leader).announced;
 }
 
-export function isReceptive(
-  raft: Raft,
-  { member, pause, requests }: Follower,
-  view: View,
-): boolean {
-  return requests < REQUESTS_MAX && pause === undefined && isWorthSending(raft, member, view);
+export function isReceptive(raft: Raft, follower: Follower, view: View, windows = 1): boolean {
+  const { member, pause } = follower;
+  if (pause !== undefined || !hasRoom(follower, view, windows)) return false;
+  if (needsProbe(follower, view)) return false;
+  return isWorthSending(raft, member, view) && !awaitsNeighbour(raft, follower, view);
+}
+
+/** A far follower that has failed may hang, so no entries cross the link until it has replied. */
+function needsProbe({ isFailing, member }: Follower, view: View): boolean {
+  return isFailing && view.isFar?.(member) === true;
+}
+
+function hasRoom(follower: Follower, view: View, windows: number): boolean {
+  const { member, requestBytes, requests } = follower;
+  if (requests < windows * REQUESTS_MAX) return true;
+  if (!view.isFar?.(member)) return false;
+  return requests < windows * FAR_LIMITS.requests && requestBytes < windows * FAR_LIMITS.bytes;
 }
 
 /** A follower with a full disk gets entries only if the group needs it, to spare its reserve. */
@@ -282,7 +302,22 @@ export function flush(step: Step): void {
   const { raft, view } = step;
   for (const follower of raft.leader?.followers ?? []) {
     while (hasUnsentMessagesFor(raft, follower) && isReceptive(raft, follower, view))
-      send(step, follower);
+      sendWithNeighbours(step, follower);
+  }
+}
+
+/**
+ * Equal requests cross the link to another data center once. So the followers there keep the pace
+ * of the fastest, unless they are a whole window behind it.
+ */
+function sendWithNeighbours(step: Step, follower: Follower): void {
+  const { raft, view } = step;
+  const { member, sent } = follower;
+  send(step, follower);
+  for (const other of (raft.leader as Leader).followers) {
+    if (other === follower || other.sent !== sent) continue;
+    if (!view.areFarNeighbours?.(member, other.member)) continue;
+    if (hasUnsentMessagesFor(raft, other) && isReceptive(raft, other, view, 2)) send(step, other);
   }
 }
 
@@ -290,14 +325,31 @@ export function retry(step: Step, pace: Pace): void {
   const { raft, view } = step;
   for (const follower of raft.leader?.followers ?? []) {
     if (pace === 'slow' || follower.pause === 'fast') follower.pause = undefined;
-    if (!isBehind(raft, follower, view) || !isReceptive(raft, follower, view)) continue;
+    if (pace === 'slow') countReturnTicks(raft, follower, view);
+  }
+  for (const follower of raft.leader?.followers ?? []) {
+    if (!isBehind(raft, follower, view)) continue;
+    if (needsProbe(follower, view)) probe(step, follower);
+    if (!isReceptive(raft, follower, view)) continue;
+    // The next `flush` sends the backlog of a returning follower, together with its neighbours.
+    if (follower.returnTicks && follower.sent < raft.settled) continue;
     // The follower may have failed to apply an entry, or may have become trusted since.
     if (follower.requests === 0 || follower.sentSettled < raft.settled) send(step, follower);
   }
 }
 
+/** Sends an append without entries, unless the follower has yet to answer a request. */
+function probe(step: Step, follower: Follower): void {
+  const { raft, view } = step;
+  if (follower.requests > 0 || follower.pause !== undefined) return;
+  if (!isWorthSending(raft, follower.member, view)) return;
+  const { previous } = backlogOf(raft, follower, view);
+  sendAppend(step, follower, { previous, entries: [] }, undefined);
+  follower.sent = previous;
+}
+
 function send(step: Step, follower: Follower): void {
-  const backlog = backlogOf(step.raft, follower, step.view);
+  const backlog = endAtNeighbour(step, follower, backlogOf(step.raft, follower, step.view));
   sendAppend(step, follower, backlog, undefined);
   follower.sent = backlog.entries.at(-1)?.position ?? backlog.previous;
 }
@@ -327,6 +379,7 @@ export function sendAppend(
   follower.sentCommitted = committed;
   follower.sentSettled = settled;
   follower.requests += 1;
+  follower.requestBytes += bytesOf(entries);
   actions.push({ kind: 'send', to: follower.member, request, attempt: follower.attempt });
 }
 

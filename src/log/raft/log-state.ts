@@ -65,7 +65,10 @@ export function bytesOf(entries: readonly LogEntry[]): number {
 }
 
 /** Returns the number of entries up to `position`. */
-export function countUpTo(entries: readonly LogEntry[], position: number): number {
+export function countUpTo(
+  entries: readonly Pick<LogEntry, 'position'>[],
+  position: number,
+): number {
   let count = entries.length;
   while (count > 0 && entries[count - 1]!.position > position) count -= 1;
   return count;

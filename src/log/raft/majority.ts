@@ -26,6 +26,14 @@ export function majorityOf(members: readonly MemberIndex[], view: Membership): n
   return Math.max(1, Math.min(majority(members.length), present));
 }
 
+/**
+ * Returns the number of trusted members among which every majority has one. It is half of an even
+ * group, and otherwise a majority.
+ */
+export function intersectingCountOf(members: readonly MemberIndex[]): number {
+  return members.length - majority(members.length) + 1;
+}
+
 export function isMajority(
   members: readonly MemberIndex[],
   responses: Responses,

@@ -9,40 +9,58 @@
 // The first response decides, so no timer is needed. Both followers sync at the same time, and
 // their responses commit the entry. If the second response is late, the leader's sync does.
 //
-// The other follower may have logged a withdrawn entry. The empty entry has the same predecessor
+// In a larger group, the followers near the leader check the keys first. The offer goes to the
+// other followers if any of them completes a set of members that meets every majority.
+//
+// Another follower may have logged a withdrawn entry. The empty entry has the same predecessor
 // and a higher position, so it replaces that entry and wins every election against it. Until the
 // empty entry is committed, a later leader may still commit the withdrawn entry.
 
 import { assert } from '../../base/assert.ts';
+import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type {
   AppendReply,
   AppendRequest,
-  EntryCheck,
   LogEntry,
 } from '../../dynamo/protocol/messages/log-messages.ts';
 import { isReceptive, mayExecute, NO_ITEMS, propose, sendAppend } from './leader.ts';
 import { lastOf } from './log-state.ts';
-import type { Leader, Raft, Send, Step, View } from './state.ts';
+import { intersectingCountOf } from './majority.ts';
+import type { Follower, Input, Leader, Raft, Send, Step, View } from './state.ts';
 import { isTrusted } from './trust.ts';
 
-/** Whether this member leads, and its check and the check of either follower are a majority. */
-export function mayOffer(raft: Raft, view: View): boolean {
-  const { leader, log } = raft;
-  if (leader?.followers.length !== 2 || leader.offered !== undefined) return false;
-  for (const follower of leader.followers) {
-    const isKeepingUp = follower.sent === lastOf(log) && !follower.isFailing;
-    if (!isKeepingUp || !isReceptive(raft, follower, view)) return false;
-  }
+/**
+ * Whether this member leads, and its check, those of the `checkers` and that of any other follower
+ * meet every majority.
+ */
+export function mayOffer(raft: Raft, view: View, checkers: readonly MemberIndex[] = []): boolean {
+  const { id, leader } = raft;
+  if (leader === undefined || leader.offered !== undefined) return false;
+  if (checkers.length + 2 < intersectingCountOf(id.members)) return false;
+  // With one receiver, the leader's sync follows that of the receiver. It pays only across a link.
+  const receiversMin = checkers.length > 0 ? 1 : 2;
+  if (listReceivers(raft, view, checkers).length < receiversMin) return false;
   return mayExecute(raft) && isTrusted(raft, view);
 }
 
-export function offer(step: Step, entry: LogEntry, check: EntryCheck): void {
+/** Returns the followers that have not checked the entry, and have been sent the whole log. */
+function listReceivers(raft: Raft, view: View, checkers: readonly MemberIndex[]): Follower[] {
+  return (raft.leader as Leader).followers.filter((follower) => {
+    const isKeepingUp = follower.sent === lastOf(raft.log) && !follower.isFailing;
+    return isKeepingUp && isReceptive(raft, follower, view) && !checkers.includes(follower.member);
+  });
+}
+
+export function offer(step: Step, input: Extract<Input, { kind: 'offer' }>): void {
   const { raft, view } = step;
-  assert(mayOffer(raft, view), 'an offer goes to both followers of a group of three');
-  const leader = raft.leader as Leader;
+  const { check, checkers = [], entry } = input;
+  assert(mayOffer(raft, view, checkers), 'each receiver of an offer completes its check');
   const backlog = { previous: lastOf(raft.log), entries: [entry] };
-  leader.offered = entry;
-  for (const follower of leader.followers) sendAppend(step, follower, backlog, check);
+  (raft.leader as Leader).offered = entry;
+  for (const follower of listReceivers(raft, view, checkers)) {
+    follower.hasOffer = true;
+    sendAppend(step, follower, backlog, check);
+  }
 }
 
 /** Whether a follower may log an offered entry whose keys are current in its copies. */
@@ -69,7 +87,8 @@ export function decideOffer(step: Step, sent: Send, reply: AppendReply | undefin
   for (const follower of leader.followers) {
     // The confirmation of a withdrawn entry says nothing about the leader's log.
     if (!isAccepted) follower.attemptMin = ++follower.attempt;
-    else if (follower.sent === lastOf(raft.log)) follower.sent = position;
+    else if (follower.hasOffer && follower.sent === lastOf(raft.log)) follower.sent = position;
+    follower.hasOffer = false;
   }
   const entry = isAccepted ? offered : { position: position + 1, epoch, items: NO_ITEMS };
   actions.push({ kind: 'offer-decided', entry, acceptor: isAccepted ? sent.to : undefined });

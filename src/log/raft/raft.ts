@@ -155,7 +155,7 @@ function handle(step: Step, input: Input): unknown {
     case 'propose':
       return propose(step, input.entry);
     case 'offer':
-      return offer(step, input.entry, input.check);
+      return offer(step, input);
     case 'resign':
       if (raft.ballot !== undefined) defeat(step, undefined);
       return stepDown(step, input.why);

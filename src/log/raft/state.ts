@@ -104,8 +104,11 @@ export interface Follower extends Progress {
   sentSettled: number;
   /** The settled position that the follower has confirmed. */
   settled: number;
-  /** Number of requests without a response. */
+  /** Number of requests without a response, and the size of their entries. */
   requests: number;
+  requestBytes: number;
+  /** Whether the follower has been sent the entry `Leader.offered`. */
+  hasOffer: boolean;
   /** Counts the restarts after failures, so that earlier requests do not cause further restarts. */
   attempt: number;
   /** The responses to earlier attempts may come from a disk that the follower has lost. */
@@ -114,6 +117,8 @@ export interface Follower extends Progress {
   isFailing: boolean;
   /** After a failure, nothing is sent before the next tick of this kind. */
   pause: Pace | undefined;
+  /** See returning-followers.ts. Only a follower with far neighbours has it. */
+  returnTicks?: number;
 }
 
 /** Every slow tick also counts as a fast tick. */
@@ -122,6 +127,10 @@ export type Pace = 'fast' | 'slow';
 /** What a step may read about the world around the group. It does not change during the step. */
 export interface View extends Membership {
   rejectsWrites(member: MemberIndex): boolean;
+  /** Whether both members are in one data center, and this node is in another. */
+  areFarNeighbours?(one: MemberIndex, other: MemberIndex): boolean;
+  /** Whether the member is in another data center. */
+  isFar?(member: MemberIndex): boolean;
   /** Whether this node leads, and has commands that are likely to give another entry soon. */
   readonly expectsEntry: boolean;
   /** The member to which this node has granted a read lease (register/lease-rules.ts). */
@@ -192,7 +201,13 @@ export type Input =
   /** Appends an entry. It requires mayExecute(), and that no offer is open. */
   | { readonly kind: 'propose'; readonly entry: LogEntry }
   /** Offers an entry. It requires mayOffer(), and ends with `offer-decided` or `stepped-down`. */
-  | { readonly kind: 'offer'; readonly entry: LogEntry; readonly check: EntryCheck }
+  | {
+      readonly kind: 'offer';
+      readonly entry: LogEntry;
+      readonly check: EntryCheck;
+      /** The trusted followers that have passed the check already. */
+      readonly checkers?: readonly MemberIndex[];
+    }
   /** Ends a leadership or an election. That is always safe. */
   | { readonly kind: 'resign'; readonly why: string }
   /** Ends an `apply` action. The position is that of the last applied entry, or 0 for none. */

@@ -63,6 +63,11 @@ export function membersWith({ followers, own }: Leader, position: number): Membe
   return members;
 }
 
+/** Returns the members that show the entry at `position`. */
+export function membersShowing({ followers, own }: Leader, position: number): MemberIndex[] {
+  return [own, ...followers].flatMap((each) => (shownBy(each) >= position ? each.member : []));
+}
+
 /**
  * Returns the members that count as the copies of a visible entry, which are at least a majority.
  */

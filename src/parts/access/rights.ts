@@ -105,11 +105,21 @@ export class Rights {
 
   /** Whether the command may read keys that it computes, whichever these are. */
   mayReadAllKeys(use: CommandUse): boolean {
-    return this.#mayUseAllKeys(use, 'mayRead');
+    return this.#hasPattern(use, ({ isAll, mayRead }) => isAll && mayRead);
   }
 
   mayWriteAllKeys(use: CommandUse): boolean {
-    return this.#mayUseAllKeys(use, 'mayWrite');
+    return this.#hasPattern(use, ({ isAll, mayWrite }) => isAll && mayWrite);
+  }
+
+  /** Whether the command may read every key that begins with the prefix. */
+  mayReadPrefix(use: CommandUse, prefix: Buffer): boolean {
+    return this.#hasPattern(use, ({ glob, mayRead }) => mayRead && glob.includesPrefix(prefix));
+  }
+
+  /** Whether the command may read any key that begins with the prefix. */
+  mayReadInPrefix(use: CommandUse, prefix: Buffer): boolean {
+    return this.#hasPattern(use, ({ glob, mayRead }) => mayRead && glob.overlapsPrefix(prefix));
   }
 
   /**
@@ -154,11 +164,12 @@ export class Rights {
       : { kind: 'key', name: key };
   }
 
-  #mayUseAllKeys(use: CommandUse, access: 'mayRead' | 'mayWrite'): boolean {
+  /** Whether a selector that allows the command has all keys, or a sufficient pattern. */
+  #hasPattern(use: CommandUse, isSufficient: (test: KeyTest) => boolean): boolean {
     const isAllowed = (compiled: CompiledSelector) => {
       const { keys } = compiled;
-      const hasAll = keys === 'all' || keys.some((test) => test.isAll && test[access]);
-      return hasAll && allowsCommand(compiled, use) && !firstDeniedKeyspace(compiled, use);
+      const hasKeys = keys === 'all' || keys.some(isSufficient);
+      return hasKeys && allowsCommand(compiled, use) && !firstDeniedKeyspace(compiled, use);
     };
     return this.mayAll || this.#selectors.some(isAllowed);
   }

@@ -159,20 +159,30 @@ export function* parseCollectionPayload(
     if (at > 0) yield;
     input.add(payload.subarray(at, at + STEP_BYTES));
     const step = advance(reading);
-    if (step.done) return step.value;
+    if (step.done) return step.value ?? (yield* finishValue(value));
   }
   return 'content';
+}
+
+/** Like advance(), this turns the BAD_BYTES of `onPart` into a fault. */
+function* finishValue(value: ValueInput): Steps<DumpFault | Obstacle | undefined> {
+  try {
+    return yield* value.finish();
+  } catch (error) {
+    if (hasCode(error, 'BAD_BYTES')) return 'content';
+    throw error;
+  }
 }
 
 /** As a closure, this generator would cost V8 a new hidden class for each payload. */
 function* readCollection(
   value: ValueInput,
   { end, version }: { readonly end: number; readonly version: number },
-): Reading<DumpFault | Obstacle | undefined> {
+): Reading<DumpFault | undefined> {
   const other = findOtherType(yield* readHeader(value.bytes, version));
   if (other === undefined || !('type' in other)) return 'content';
   yield* other.read(value);
-  return value.bytes.position < end ? 'content' : value.obstacle;
+  return value.bytes.position < end ? 'content' : undefined;
 }
 
 export function parseDumpedLibraries(

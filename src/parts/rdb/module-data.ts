@@ -12,9 +12,13 @@ import {
   SINGLE_VALUE_TYPES,
   type SingleValueType,
 } from '../../base/data-types.ts';
+import { parseCborInSteps } from '../datatypes/json/cbor.ts';
+import { printInSteps } from '../datatypes/json/printer.ts';
+import { JsonError } from '../datatypes/json/value.ts';
+import type { Steps } from '../datatypes/steps.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';
-import type { ValueInput } from './value-input.ts';
+import type { Conversion, Obstacle, ValueInput } from './value-input.ts';
 
 /** In Redis' format this opcode precedes the type of a key that has metadata. */
 export const KEY_METADATA = 243;
@@ -24,30 +28,62 @@ const CLASS_BYTES = 4;
 const MODULE_TYPE = 7;
 const NAME_CHARACTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 
-function moduleIdOf(type: SingleValueType): bigint {
-  const { moduleName, moduleVersion } = SINGLE_VALUE_TRAITS[type];
-  let id = 0n;
-  for (const character of moduleName) id = (id << 6n) | BigInt(NAME_CHARACTERS.indexOf(character));
-  return (id << 10n) | BigInt(moduleVersion);
+/** From Redis 8.8 on, a JSON document is saved as CBOR. */
+const JSON_AS_CBOR_VERSION = 4;
+const TEXT_TOO_LONG = new JsonError('the text of the document is too long');
+
+/** One encoding of a type that is one value. */
+export interface ModuleType {
+  readonly type: SingleValueType;
+  /** It is missing if the encoding is the form that Kvorum stores. */
+  readonly convert?: Conversion;
 }
 
-const TYPES_BY_ID = new Map(SINGLE_VALUE_TYPES.map((type) => [moduleIdOf(type), type]));
+function moduleIdOf(
+  type: SingleValueType,
+  version: number = SINGLE_VALUE_TRAITS[type].moduleVersion,
+): bigint {
+  let id = 0n;
+  for (const character of SINGLE_VALUE_TRAITS[type].moduleName) {
+    id = (id << 6n) | BigInt(NAME_CHARACTERS.indexOf(character));
+  }
+  return (id << 10n) | BigInt(version);
+}
+
+const TYPES_BY_ID = new Map<bigint, ModuleType>([
+  ...SINGLE_VALUE_TYPES.map((type) => [moduleIdOf(type), { type }] as const),
+  [moduleIdOf('json', JSON_AS_CBOR_VERSION), { type: 'json', convert: convertCborToText }],
+]);
+
+function* convertCborToText(cbor: Buffer, bytesMax: number): Steps<Buffer | Obstacle> {
+  const checkBytes = (bytes: number) => {
+    if (bytes > bytesMax) throw TEXT_TOO_LONG;
+  };
+  try {
+    return yield* printInSteps(yield* parseCborInSteps(cbor), { checkBytes });
+  } catch (error) {
+    if (!(error instanceof JsonError)) throw error;
+    return error === TEXT_TOO_LONG ? 'long element' : 'invalid document';
+  }
+}
 
 /**
  * Reads the module id at the start of a value with this type byte, if it has one. Returns the type
- * that the id names, or undefined if Kvorum has none.
+ * that the id names, or undefined if Kvorum does not have that type or that encoding.
  */
 export function* readModuleType(
   input: ByteInput,
   typeByte: number,
-): Reading<SingleValueType | undefined> {
+): Reading<ModuleType | undefined> {
   return typeByte === MODULE_TYPE ? TYPES_BY_ID.get(yield* readLength64(input)) : undefined;
 }
 
 /** Reads the fields of a type that is one value. */
-export function* readModuleValue(input: ValueInput): Reading<void> {
+export function* readModuleValue(input: ValueInput, { convert }: ModuleType): Reading<void> {
   if ((yield* readLength(input.bytes)) !== TAG.string) throw badBytes('a module value is missing');
-  input.emit({ kind: 'element', value: yield* input.string() });
+  const value = yield* input.string();
+  if (convert === undefined) input.emit({ kind: 'element', value });
+  else input.emitConverted(value, convert);
   if ((yield* readLength(input.bytes)) !== TAG.end) throw badBytes('a module value does not end');
 }
 

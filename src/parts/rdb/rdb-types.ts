@@ -3,11 +3,11 @@
 // types up to 21; from 22 on, the same number means different things.
 
 import { badBytes } from '../../base/bytes.ts';
-import type { CollectionType, SingleValueType } from '../../base/data-types.ts';
+import type { CollectionType } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
 import { fieldPart } from '../datatypes/collection-part.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
-import { readModuleValue, skipModuleFields } from './module-data.ts';
+import { type ModuleType, readModuleValue, skipModuleFields } from './module-data.ts';
 import {
   decodeIntset,
   decodeListpack,
@@ -139,12 +139,14 @@ export interface ValueHeader {
   /** The RDB version, which gives the type byte its meaning. */
   readonly version: number;
   /** The result of readModuleType(). */
-  readonly moduleType?: SingleValueType | undefined;
+  readonly moduleType?: ModuleType | undefined;
 }
 
 /** Looks up a non-string value type. Returns undefined for a type that no known server writes. */
 export function findOtherType({ type, version, moduleType }: ValueHeader): OtherType | undefined {
-  if (moduleType !== undefined) return { type: moduleType, read: readModuleValue };
+  if (moduleType !== undefined) {
+    return { type: moduleType.type, read: (input) => readModuleValue(input, moduleType) };
+  }
   return (version >= VALKEY_VERSION_MIN ? VALKEY_TYPES : REDIS_TYPES)[type];
 }
 

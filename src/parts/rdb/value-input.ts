@@ -2,11 +2,15 @@
 // cannot store is read to its end all the same, because the next key of the file follows it.
 
 import type { CollectionPart } from '../datatypes/collection-part.ts';
+import type { Steps } from '../datatypes/steps.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { readString, takeShortString } from './rdb-string.ts';
 
 /** Why a collection cannot be stored. */
-export type Obstacle = 'long element';
+export type Obstacle = 'long element' | 'invalid document';
+
+/** Converts an element to the form that Kvorum stores, in at most `bytesMax` bytes. */
+export type Conversion = (element: Buffer, bytesMax: number) => Steps<Buffer | Obstacle>;
 
 /** Maps the id of each hash template in a file to its field names (Redis 8.10). */
 export type HashTemplates = ReadonlyMap<number, readonly Buffer[]>;
@@ -28,6 +32,7 @@ export class ValueInput {
   readonly templates: HashTemplates | undefined;
   obstacle: Obstacle | undefined;
   readonly #options: ValueOptions;
+  #conversion: Steps<Buffer | Obstacle> | undefined;
 
   constructor(bytes: ByteInput, options: ValueOptions) {
     this.bytes = bytes;
@@ -37,6 +42,20 @@ export class ValueInput {
 
   emit(part: CollectionPart): void {
     if (this.obstacle === undefined) this.#options.onPart(part);
+  }
+
+  /** Emits the only element of a value in finish(), because a reader can pause only for bytes. */
+  emitConverted(element: Buffer, convert: Conversion): void {
+    if (this.obstacle === undefined) this.#conversion = convert(element, this.#options.bytesMax);
+  }
+
+  /** Call it after the reader has ended. Returns undefined if all parts have been emitted. */
+  *finish(): Steps<Obstacle | undefined> {
+    if (this.#conversion === undefined) return this.obstacle;
+    const value = yield* this.#conversion;
+    if (typeof value === 'string') return value;
+    this.emit({ kind: 'element', value });
+    return undefined;
   }
 
   /** Reads an element. It is empty if it is too long. */

@@ -15,6 +15,7 @@ import {
   matchTerms,
   measureProbe,
   NO_MATCH,
+  type Statistics,
   saturate,
   scoreTerm,
 } from './matchers.ts';
@@ -27,6 +28,8 @@ import { COSTS, type WorkMeter } from './work-meter.ts';
 /** Each expansion takes about 100 bytes while the query runs. Redis silently stops at 200. */
 export const EXPANSIONS_MAX = 250_000;
 
+export type KeyFilter = (key: string) => boolean;
+
 type Scorer = (watch: Watch, document: Document) => number;
 
 export class ClauseBinder implements MatchContext {
@@ -34,9 +37,14 @@ export class ClauseBinder implements MatchContext {
   readonly meter: WorkMeter;
   readonly watches: TermWatches;
   readonly #stemmedFields = new Map<FieldSet, FieldSet>();
+  readonly #mayRead: KeyFilter | undefined;
+  readonly #statistics: Statistics | undefined;
   #expansionCount = 0;
 
-  constructor(store: DocumentStore, meter: WorkMeter) {
+  /** See Visibility for `mayRead`. */
+  constructor(store: DocumentStore, meter: WorkMeter, mayRead: KeyFilter | undefined) {
+    this.#mayRead = mayRead;
+    this.#statistics = mayRead === undefined ? store : undefined;
     this.store = store;
     this.meter = meter;
     this.watches = new TermWatches(store, meter);
@@ -46,7 +54,7 @@ export class ClauseBinder implements MatchContext {
     const { store, meter } = this;
     switch (clause.kind) {
       case 'all':
-        return matchByTest((document) => saturate(store, document, 1));
+        return matchByTest((document) => saturate(this.#statistics, document, 1));
       case 'none':
         return matchAny(meter, []);
       case 'word':
@@ -112,7 +120,10 @@ export class ClauseBinder implements MatchContext {
     const stem = this.store.stems.get(root);
     if (stem !== undefined) {
       const score: Scorer = (watch, document) =>
-        scoreTerm(this.store, document, { frequency: watch.count, documentCount: stem.count });
+        scoreTerm(this.#statistics, document, {
+          frequency: watch.count,
+          documentCount: stem.count,
+        });
       forms.push(yield* this.#watch(stemmedFields, [...stem.words], score));
     }
     return forms.length === 1 ? exact : matchAny(this.meter, forms);
@@ -142,18 +153,20 @@ export class ClauseBinder implements MatchContext {
     return yield* this.#watch(new Set([field]), [...terms], ({ termIds }, document) => {
       let sum = 0;
       for (const id of termIds.length === 1 ? termIds : new Set(termIds)) {
-        sum += scoreTerm(store, document, { frequency: 1, documentCount: store.getTerm(id).count });
+        const documentCount = store.getTerm(id).count;
+        sum += scoreTerm(this.#statistics, document, { frequency: 1, documentCount });
       }
       return sum;
     });
   }
 
   *#expand(dictionary: Dictionary<Term>, { prefix, matches }: Pattern): Steps<Term[]> {
+    const mayRead = this.#mayRead;
     const terms: Term[] = [];
     for (const term of dictionary.iterateFrom(prefix)) {
       const value = term.value as string;
       if (!value.startsWith(prefix)) break;
-      if (matches(value)) {
+      if (matches(value) && (mayRead === undefined || (yield* this.#isReadable(term, mayRead)))) {
         terms.push(term);
         if (++this.#expansionCount > EXPANSIONS_MAX) {
           refuse(`ERR the patterns match more than ${EXPANSIONS_MAX} terms. Make them longer.`);
@@ -163,6 +176,16 @@ export class ClauseBinder implements MatchContext {
       if (this.meter.isStepOver()) yield;
     }
     return terms;
+  }
+
+  /** Whether a document that the user may read has the term. */
+  *#isReadable({ documents }: Term, mayRead: KeyFilter): Steps<boolean> {
+    for (const { key } of documents) {
+      if (mayRead(key)) return true;
+      this.meter.charge(4 * COSTS.visit);
+      if (this.meter.isStepOver()) yield;
+    }
+    return false;
   }
 
   #watchWord(fields: FieldSet, word: string): Steps<Matcher> {
@@ -175,7 +198,7 @@ export class ClauseBinder implements MatchContext {
     const { store } = this;
     return this.#watch(fields, words, ({ frequency, termIds }, document) => {
       const documentCount = store.getTerm(termIds[0] as number).count;
-      return scoreTerm(store, document, { frequency, documentCount });
+      return scoreTerm(this.#statistics, document, { frequency, documentCount });
     });
   }
 

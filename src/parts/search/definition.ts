@@ -69,6 +69,11 @@ export function parseDefinition(words: readonly Buffer[]): IndexDefinition {
   };
 }
 
+/** Like parseDefinition(), for words with one character for each byte, as the topology has them. */
+export function parseRecordedDefinition(words: readonly string[]): IndexDefinition {
+  return parseDefinition(words.map((word) => Buffer.from(word, 'latin1')));
+}
+
 export function coversKey(definition: IndexDefinition, key: string): boolean {
   return definition.prefixes.some((prefix) => key.startsWith(prefix));
 }

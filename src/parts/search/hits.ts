@@ -2,6 +2,7 @@
 
 import type { Steps } from '../datatypes/steps.ts';
 import type { Value } from './analysis.ts';
+import type { KeyFilter } from './clause-binder.ts';
 import { ClauseBinder } from './clause-binder.ts';
 import type { Document, DocumentStore } from './document-store.ts';
 import { findCandidates, measureProbe, NO_MATCH } from './matchers.ts';
@@ -22,7 +23,11 @@ export interface Hit {
 export interface Visibility {
   /** Documents that have expired by this time are left out. */
   readonly nowMs: number;
-  readonly mayRead?: ((key: string) => boolean) | undefined;
+  /**
+   * Leaves out the other keys, which then affect neither the scores nor the limit of expansions. So
+   * all words count as equally rare, and all documents as equally long.
+   */
+  readonly mayRead?: KeyFilter | undefined;
 }
 
 /** Calls `collect` for each document that passes the filter, in no particular order. */
@@ -35,7 +40,7 @@ export function* findHits(
   const snapshot = store.openSnapshot();
   try {
     const meter = new WorkMeter();
-    const binder = new ClauseBinder(store, meter);
+    const binder = new ClauseBinder(store, meter, mayRead);
     const root = yield* binder.bind(query.filter);
     const lists = yield* findCandidates(store, root);
     const seen = lists.length > 1 ? new Set<Document>() : undefined;

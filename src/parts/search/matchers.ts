@@ -41,19 +41,33 @@ export interface MatchContext {
   readonly meter: WorkMeter;
 }
 
-/** Scores a term that `documentCount` documents have, and this document `frequency` times. */
+/** What the scores use of all documents of an index. */
+export interface Statistics {
+  readonly all: { readonly count: number };
+  readonly averageLength: number;
+}
+
+/**
+ * Scores a term that `documentCount` documents have, and this document `frequency` times. Without
+ * statistics, the score depends on this document alone.
+ */
 export function scoreTerm(
-  store: DocumentStore,
+  statistics: Statistics | undefined,
   document: Document,
   { frequency, documentCount }: { readonly frequency: number; readonly documentCount: number },
 ): number {
-  const others = Math.max(0, store.all.count - documentCount);
-  const rarity = Math.log(1 + (others + 0.5) / (documentCount + 0.5));
-  return rarity * saturate(store, document, frequency);
+  const saturated = saturate(statistics, document, frequency);
+  if (statistics === undefined) return saturated;
+  const others = Math.max(0, statistics.all.count - documentCount);
+  return Math.log(1 + (others + 0.5) / (documentCount + 0.5)) * saturated;
 }
 
-export function saturate(store: DocumentStore, document: Document, frequency: number): number {
-  const { averageLength } = store;
+export function saturate(
+  statistics: Statistics | undefined,
+  document: Document,
+  frequency: number,
+): number {
+  const averageLength = statistics?.averageLength ?? 0;
   const relativeLength = averageLength > 0 ? document.length / averageLength : 1;
   return (
     (frequency * (BM25_K1 + 1)) / (frequency + BM25_K1 * (1 - BM25_B + BM25_B * relativeLength))

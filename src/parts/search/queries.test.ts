@@ -290,11 +290,18 @@ test('a document with a bad value, or of another type, leaves the index', () => 
   });
 });
 
-test('expired and forbidden keys are neither returned nor counted', () => {
+test('expired keys are neither returned nor counted', () => {
   const shop = createShop();
   shop.put('e', toHash({ at: toBlob(0, 0) }), 100);
   equal(finish(shop.index.count(99)), 5);
   equal(finish(shop.index.count(100)), 4);
+  shop.options = { nowMs: 100 };
+  equal(shop.search('*', 'LIMIT 0 0').total, 4);
+  equal(shop.list('*=>[KNN 2 @at $v]', 'PARAMS 2 v', toBlob(0, 0), DIALECT_2), 'a c');
+});
+
+test('forbidden keys are neither returned nor counted', () => {
+  const shop = createShop();
   shop.options = { nowMs: 100, mayRead: (key) => key !== 'a' };
   equal(shop.search('*', 'LIMIT 0 0').total, 3);
   equal(shop.list('*=>[KNN 1 @at $v]', 'PARAMS 2 v', toBlob(0, 0), DIALECT_2), 'c');

@@ -8,10 +8,9 @@ import { at, EVERYTHING, OWNER, TestServer } from '../../../test/support/storage
 import type { Slot } from '../../base/ids.ts';
 import { actorOf } from '../../dynamo/causality/dot.ts';
 import { decodeObject, encodeObject } from '../../dynamo/causality/object-format.ts';
-import { EMPTY_OBJECT, writeSibling } from '../../dynamo/causality/siblings.ts';
+import { deadFrom, EMPTY_OBJECT, writeSibling } from '../../dynamo/causality/siblings.ts';
+import { DYING_MARK, PAGE_MARK } from '../../dynamo/local-data/entry-marks.ts';
 import { pageKey } from '../../dynamo/protocol/page-keys.ts';
-import { DYING_MARK, PAGE_MARK } from '../../dynamo/replication/replica/entry-marks.ts';
-import { deadFrom } from '../../dynamo/replication/replica/purge-watermarks.ts';
 import { PLAN_DEFAULTS } from './compaction/compaction-plan.ts';
 import type { Engine, Entry, Reader, ScanRange } from './engine.ts';
 import type { EngineKey, Put } from './engine-key.ts';

@@ -1,5 +1,5 @@
 // Runs a background job of the engine at the rate that the node's budget for background work allows
-// (replication/load/background-budget.ts), but at least as fast as it needs to keep up with writes.
+// (admission/background-budget.ts), but at least as fast as it needs to keep up with writes.
 
 import type { Clock, Job, Jobs } from '../../base/host/host.ts';
 

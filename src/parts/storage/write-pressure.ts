@@ -21,7 +21,7 @@ const REFUSE: Pressure = { kind: 'refuse' };
 /**
  * Computes the backpressure that slows writes down when flushing cannot keep up. The delay is
  * enough for small values. Large values reach the limit, at which the engine rejects writes and the
- * node holds them until a flush has finished (replication/load/write-stalls.ts).
+ * node holds them until a flush has finished (admission/write-stalls.ts).
  *
  * The backlog is the memory of the memtables that are waiting for the disk. The limit is
  * `sealedMax` full memtables plus the active memtable. With b as the fraction of the limit in use,

@@ -20,7 +20,13 @@ import { sampleElements } from './random-elements.ts';
 import { type Elements, elementsReply } from './replies/elements-reply.ts';
 import { encodeEntries, type ListedPart } from './replies/encoded-entries.ts';
 import { map, OK, type Reply } from './replies/reply.ts';
-import { ADDITION, ELEMENT_LISTING, ONE_KEY_ON_LEADER, RANDOM_READ } from './trait-families.ts';
+import {
+  ADDITION,
+  ELEMENT_LISTING,
+  ELEMENT_UPDATE,
+  ONE_KEY_ON_LEADER,
+  RANDOM_READ,
+} from './trait-families.ts';
 
 type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
 
@@ -175,14 +181,14 @@ export const HASH_COMMANDS = commandGroup('hash', [
   {
     ...SET_FIELDS,
     name: 'hset',
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     summary: 'Sets fields of a hash, and returns how many are new.',
     run: onLeader(setFields),
   },
   {
     ...SET_FIELDS,
     name: 'hmset',
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     summary: 'Sets fields of a hash.',
     run: onLeader((call, keys) => afterSteps(setFields(call, keys), replyOk)),
   },
@@ -191,7 +197,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     name: 'hsetnx',
     arity: 4,
     keys: oneKey('RW insert'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     syntax: 'key field value',
     summary: 'Sets a field unless it exists.',
     run: onLeader(setIfAbsent),
@@ -202,7 +208,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     arity: -3,
     flags: 'write fast',
     keys: oneKey('RW delete'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     syntax: 'key field [field ...]',
     summary: 'Deletes fields, and the key with its last field.',
     run: onLeader(deleteFields),

@@ -19,7 +19,7 @@ import { commandGroup, type Row } from './command.ts';
 import { oneKey } from './key-specs.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import { OK, type Reply } from './replies/reply.ts';
-import { ADDITION, ELEMENT_LISTING, ONE_KEY_ON_LEADER } from './trait-families.ts';
+import { ADDITION, ELEMENT_LISTING, ELEMENT_UPDATE, ONE_KEY_ON_LEADER } from './trait-families.ts';
 
 type Words = readonly [name: Buffer, key: Buffer, Buffer, Buffer, Buffer];
 
@@ -138,7 +138,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 4,
     flags: 'write denyoom',
     keys: oneKey('RW update'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     categories: '@write @list @slow',
     syntax: 'key index element',
     summary: 'Replaces the element of a list at an index.',
@@ -177,7 +177,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 4,
     flags: 'write',
     keys: oneKey('RW delete'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     categories: '@write @list @slow',
     syntax: 'key count element',
     summary: 'Removes matching elements from a list.',
@@ -197,7 +197,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 4,
     flags: 'write',
     keys: oneKey('RW delete'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     categories: '@write @list @slow',
     syntax: 'key start stop',
     summary: 'Keeps only a range of the elements of a list.',

@@ -21,6 +21,7 @@ import type { Reply } from './replies/reply.ts';
 import {
   ADDITION,
   ELEMENT_LISTING,
+  ELEMENT_UPDATE,
   KEYS_ON_LEADER,
   ONE_KEY_ON_LEADER,
   RANDOM_READ,
@@ -175,7 +176,7 @@ export const SET_COMMANDS = commandGroup('set', [
     name: 'srem',
     arity: -3,
     keys: oneKey('RW delete'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     syntax: 'key member [member ...]',
     summary: 'Removes members, and the key with its last member.',
     run: onLeader(({ args }, keys) => removeMembers(keys, args[1]!, args.slice(2))),

@@ -47,6 +47,9 @@ export const ONE_KEY_ON_LEADER: RowTraits = {
 /** Adds to one key on the leader without overwriting anything, like RPUSH. */
 export const ADDITION: RowTraits = { ...ONE_KEY_ON_LEADER, onlyAdds: true };
 
+/** Sets or removes elements of one collection without returning any, like HSET. */
+export const ELEMENT_UPDATE: RowTraits = { ...ONE_KEY_ON_LEADER, hasShortReply: true };
+
 /** Lists the elements of one collection, like HGETALL. */
 export const ELEMENT_LISTING: RowTraits = { ...ONE_KEY_ON_LEADER, hasCacheableReply: true };
 

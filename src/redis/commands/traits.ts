@@ -140,6 +140,8 @@ interface SpecialTraits {
   // Writes
   /** It adds to a collection or a counter, so it runs even if its client may have given up. */
   readonly onlyAdds: boolean;
+  /** Its reply is a number, an id or a status, whatever its key holds. Default: `onlyAdds`. */
+  readonly hasShortReply: boolean;
   /** It can write the largest value with a few bytes. */
   readonly growsValue: boolean;
   /** It may write in several steps, which a snapshot must not separate. */
@@ -223,6 +225,7 @@ export function completeTraits(row: RowTraits): Traits {
     listsKeys: row.listsKeys ?? false,
     isClusterWide: row.isClusterWide ?? false,
     onlyAdds: row.onlyAdds ?? false,
+    hasShortReply: row.hasShortReply ?? row.onlyAdds ?? false,
     growsValue: row.growsValue ?? false,
     writesInSteps: row.writesInSteps ?? false,
     readsDestination: row.readsDestination,

@@ -110,7 +110,7 @@ type FailedOutcome = Exclude<SubmittedOutcome, { kind: 'executed' | 'direct' }>;
 
 class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   readonly call: ClientCall;
-  readonly topics: Topics;
+  topics: Topics;
   readonly #work: LeaderWork;
   #message: TransactionMessage;
   /** Stands for a message that is too large to be sent (oversized-messages.ts). */
@@ -250,6 +250,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
 
   #sendAgain(): MaybePromise<Reply> {
     const keptFlags = this.#message.flags & FLAG.isAcrossGroups;
+    this.topics = findExpectedTopics(this.call, this.#work);
     this.#message = describeWork(this.call, this.#work);
     this.#message.flags |= keptFlags;
     if (this.#declineCount > 0) this.#message.flags |= FLAG.mayWait;

@@ -6,18 +6,18 @@ import type { IssuedWrite, WriteOutcome } from '../../dynamo/protocol/request.ts
 import { writeBatched } from '../../dynamo/replication/fast-path/batched-requests.ts';
 import { readCommands } from '../commands/command-list.ts';
 import { commandOf, declaredKeys } from '../commands/run-commands.ts';
-import { sha1Of } from '../commands/scripts/script-cache.ts';
-import { predictChannels, type ScriptSource } from '../commands/scripts/script-channels.ts';
+import { isLongText, type Script, scriptOf } from '../commands/scripts/script-cache.ts';
+import { predictChannels } from '../commands/scripts/script-channels.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import type { OpenCommand } from '../services/pubsub/open-commands.ts';
 import {
+  ALL_TOPICS,
   addTopic,
   addTopics,
-  MESSAGE_TOPICS,
   NO_TOPICS,
   type Topics,
   topicOfChannel,
-  topicOfPrefix,
+  topicsOfPrefix,
 } from '../services/pubsub/topics.ts';
 import type { LeaderWork } from './leader-work.ts';
 import type { PipelineSection } from './pipeline-section.ts';
@@ -26,7 +26,11 @@ import type { PipelineSection } from './pipeline-section.ts';
 export function findExpectedTopics(call: ClientCall, work: LeaderWork): Topics {
   const { multi, script } = work;
   let topics = call.server.events.isOn ? findEventTopics(call, work) : NO_TOPICS;
-  if (script !== undefined) return addTopics(topics, findScriptTopics(script.script, call.args));
+  if (script !== undefined) {
+    // The library of a function may have been replaced since the call was resolved.
+    const source = script.script.functionName ? findScript(call, call.args) : script.script;
+    return addTopics(topics, findScriptTopics(source, call.args));
+  }
   if (multi === undefined) return topics;
   for (const { args, command } of multi.localCommands) {
     const scope = command.traits.publishesTo;
@@ -35,7 +39,8 @@ export function findExpectedTopics(call: ClientCall, work: LeaderWork): Topics {
   }
   if (!multi.hasScripts) return topics;
   for (const args of readCommands(multi.commands.content)) {
-    if (args.length > 0) topics = addTopics(topics, findQueuedScriptTopics(call, args));
+    const isScript = args.length > 0 && commandOf(call.server, args).traits.scriptSource;
+    if (isScript) topics = addTopics(topics, findScriptTopics(findScript(call, args), args));
   }
   return topics;
 }
@@ -48,33 +53,33 @@ function findEventTopics(call: ClientCall, { multi, script }: LeaderWork): Topic
   return server.events.findTopics(keyspace, keys);
 }
 
-function findScriptTopics(script: ScriptSource, args: readonly Buffer[]): Topics {
+/** An unknown script may publish on any channel. */
+function findScriptTopics(script: Script | undefined, args: readonly Buffer[]): Topics {
+  if (script === undefined) return ALL_TOPICS;
   let topics = NO_TOPICS;
   for (const { isComplete, isSharded, text } of predictChannels(script, args)) {
-    const toTopic = isComplete ? topicOfChannel : topicOfPrefix;
-    topics = addTopic(topics, toTopic(isSharded ? 'shardChannels' : 'channels', text));
+    const scope = isSharded ? 'shardChannels' : 'channels';
+    const added = isComplete ? [topicOfChannel(scope, text)] : topicsOfPrefix(scope, text);
+    topics = addTopics(topics, added);
   }
   return topics;
 }
 
-/** Returns the topics of a queued command if it runs a script. An unknown script may have any. */
-function findQueuedScriptTopics({ server, store }: ClientCall, args: readonly Buffer[]): Topics {
+/** Returns the script that a command runs, if this node knows it. */
+function findScript({ server, store }: ClientCall, args: readonly Buffer[]): Script | undefined {
   const { scriptSource } = commandOf(server, args).traits;
-  if (scriptSource === undefined) return NO_TOPICS;
   const word = args[1] as Buffer;
-  const { known, libraries } = server.scripts;
-  const script =
-    scriptSource === 'text'
-      ? (known.find(sha1Of(word)) ?? { text: word, luaFrom: findLuaStart(word) })
-      : scriptSource === 'sha'
-        ? known.find(word.toString('latin1').toLowerCase())
-        : libraries.findKnown(store.libraries, word.toString('latin1'))?.script;
-  return script === undefined ? MESSAGE_TOPICS : findScriptTopics(script, args);
-}
-
-/** Returns the offset of the Lua code in a script, which may begin with a line of flags. */
-function findLuaStart(text: Buffer): number {
-  return text.toString('latin1', 0, 2) === '#!' ? Math.max(0, text.indexOf('\n')) : 0;
+  const { known, libraries, queued } = server.scripts;
+  if (scriptSource === 'function') {
+    return libraries.findKnown(store.libraries, word.toString('latin1'))?.script;
+  }
+  const sha = scriptSource === 'text' ? queued.shaOf(word) : word.toString('latin1').toLowerCase();
+  const found = known.find(sha) ?? queued.find(sha);
+  if (found !== undefined || scriptSource === 'sha' || isLongText(word)) return found;
+  const script = scriptOf(Buffer.from(word), false, sha);
+  if (typeof script === 'string') return undefined;
+  queued.add(script);
+  return script;
 }
 
 /**

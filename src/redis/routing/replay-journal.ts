@@ -17,13 +17,7 @@ import type { TransactionResult } from '../commands/transactions/transaction-res
 import { callsOf, countError, countTime } from '../diagnostics/counters.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { logDenial } from '../server-state/client-rights.ts';
-import {
-  coversTopic,
-  MESSAGE_TOPICS,
-  NO_TOPICS,
-  type Topics,
-  topicOfMessage,
-} from '../services/pubsub/topics.ts';
+import { NO_TOPICS, type Topics } from '../services/pubsub/topics.ts';
 import type { ChannelScope } from '../sessions/listener.ts';
 import type { LocalRunner } from './leader-work.ts';
 
@@ -190,9 +184,7 @@ function perform(
       const scope = commandOf(server, entry[1]).traits.publishesTo as ChannelScope;
       const [, channel, text] = entry[1] as readonly [Buffer, Buffer, Buffer];
       const message = { scope, channel, text };
-      // A script that has published unexpectedly may do so again, on any channel.
-      const isExpected = coversTopic(replay.topics, topicOfMessage(message));
-      server.publisher.openCommands.noteUse(isExpected ? replay.topics : MESSAGE_TOPICS);
+      server.publisher.openCommands.noteUse(replay.topics);
       server.publisher.send(session.id, message);
       break;
     }

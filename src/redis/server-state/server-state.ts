@@ -47,6 +47,8 @@ export interface RespServerInfo extends Environment {
   readonly channels: Channels;
   readonly subscriptionLeases: SubscriptionLeases;
   readonly remoteSubscribers: RemoteSubscribers;
+  /** Whether commands may use a lease, and must first wait for a poll (flow/held-input.ts). */
+  readonly holdsLease: boolean;
   readonly publisher: Publisher;
   /** The publisher of keyspace notifications. */
   readonly events: KeyspaceEvents;

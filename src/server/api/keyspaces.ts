@@ -43,6 +43,8 @@ const KeyspaceResponse = Type.Object({
   }),
 });
 
+export const QuorumsResponse = Type.Pick(KeyspaceResponse, ['n', 'copies', 'r', 'w']);
+
 const WaitsFor = Type.Array(text(), {
   description: 'Names of the nodes that are down and delay the change.',
 });
@@ -58,7 +60,7 @@ export const ReportResponse = Type.Object({
   change: optional(
     Type.Object(
       {
-        to: Type.Pick(KeyspaceResponse, ['n', 'copies', 'r', 'w']),
+        to: QuorumsResponse,
         state: Type.Enum(['waiting', 'moving']),
         slotsTotal: integer(),
         slotsLeft: integer(),

@@ -17,6 +17,7 @@ export type BegunLoad = Json<typeof BegunLoad>;
 export const LoadResponse = Type.Object({
   load: optional(BegunLoad),
   refusal: optional(text('Why no load has begun, so that the keys must be written one by one.')),
+  leaseTime: optional(integer('With a refusal: renewing this time makes purges wait anyway.')),
 });
 export type LoadResponse = Json<typeof LoadResponse>;
 
@@ -36,3 +37,10 @@ export const UnfinishedRestoresResponse = Type.Object(
   { description: 'The sources are absent until all members run a release that records them.' },
 );
 export type UnfinishedRestoresResponse = Json<typeof UnfinishedRestoresResponse>;
+
+export const RestoreSurveyResponse = Type.Object({
+  time: integer('The time at which the restore began.'),
+  dated: text('The slots whose deleted keys still have versions, as a bitmap in base64.'),
+  doubtful: text('The slots in which any absent key may have been deleted, in the same form.'),
+});
+export type RestoreSurveyResponse = Json<typeof RestoreSurveyResponse>;

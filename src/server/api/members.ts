@@ -47,6 +47,23 @@ export const StopResponse = Type.Object({
 
 const Copies = Type.Union([integer(), Type.Record(text(), integer())]);
 
+export const LossResponse = Type.Object({
+  nodes: Type.Array(text(), { description: 'The nodes that are declared lost.' }),
+  silentMs: optional(integer('The time since any of them was heard from.')),
+  appointsVoters: boolean('Whether too few voters are left for a regular decision.'),
+  keyspaces: Type.Array(
+    Type.Object({
+      name: text(),
+      copiesBefore: Copies,
+      copiesAfter: Copies,
+      lostSlots: integer('Number of slots that lose all their copies.'),
+      mayLosePlainWrites: boolean('Whether the lost nodes could acknowledge a SET alone.'),
+      mayLoseLoggedWrites: boolean('The same for collections, transactions and scripts.'),
+    }),
+  ),
+  shortages: Type.Array(text(), { description: 'The disks that lack room for further copies.' }),
+});
+
 export const JoinBody = exactObject({
   ...Member,
   clusterId: optional(

@@ -12,6 +12,9 @@ export const SessionResponse = Type.Object({
   isOpen: boolean('Whether requests without a password are accepted.'),
   commands: Type.Array(text(), { description: 'Allowed commands, such as `client|list`.' }),
   keyPatterns: Type.Array(text(), { description: 'The keys that the user may access.' }),
+  mayReadAllKeys: optional(
+    boolean('Whether the user may read all keys of the `keyspace`, or else of the cluster.'),
+  ),
   keyspaces: Type.Array(Type.Object({ name: text(), number: integer(), ttlMs: integer() }), {
     description: 'The keyspaces that the user may use.',
   }),

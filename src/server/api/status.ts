@@ -5,8 +5,22 @@ import { ConsumerStatus } from './feed.ts';
 import { boolean, integer, type Json, number, optional, text } from './schema.ts';
 
 const Extent = Type.Enum(['all', 'some', 'none']);
-export const Standing = Type.Enum(['joining', 'in', 'leaving', 'gone', 'lost']);
+export const Standing = Type.Enum(['joining', 'in', 'leaving', 'gone', 'lost', 'standby']);
 const Stage = Type.Enum(['starting', 'serving', 'suspended', 'stopping']);
+
+const Extents = { reads: Extent, writes: Extent };
+
+const ServedCommands = {
+  strings: optional(Type.Object(Extents, { description: 'The commands on plain strings.' })),
+  majority: optional(
+    Type.Object(Extents, {
+      description: 'Collections, JSON, scripts, transactions and queries.',
+    }),
+  ),
+};
+
+/** The extents cover keys of all types. The two parts are present only if they differ. */
+const Served = { ...Extents, ...ServedCommands };
 
 export const HealthResponse = Type.Object({ isAlive: boolean(), node: text() });
 
@@ -14,8 +28,7 @@ export const ReadinessResponse = Type.Object({
   isReady: boolean(),
   stage: Stage,
   hasQuorum: boolean(),
-  reads: Extent,
-  writes: Extent,
+  ...Served,
   reason: optional(text('Why the node is not ready.')),
 });
 
@@ -81,10 +94,43 @@ export const Member = Type.Object({
 
 const Condition = Type.Object({
   kind: text('One of the kinds in docs/operating/troubleshoot.md, such as `disk-full`.'),
-  name: text('The node, the address or the keyspace that the condition concerns.'),
+  name: text('The node, data center, address or keyspace that the condition concerns.'),
   severity: Type.Enum(['critical', 'warning', 'note']),
   problem: text(),
   advice: text(),
+  command: optional(text('The command of the advice, for a data center that is lost for good.')),
+});
+
+const listKeyspaces = (description: string) => Type.Array(text(), { description });
+
+const DataCenter = Type.Object({
+  name: text(),
+  nodes: integer('The processes of a machine count once.'),
+  nodesUp: integer(),
+  voters: integer(),
+  isAway: boolean('Whether the responding node reaches none of its nodes.'),
+  lagSeconds: optional(integer('Age of the oldest write that has not reached it, if known.')),
+  serves: optional(text('What its clients can run, in words; absent while it is away.')),
+  keyspaces: Type.Array(
+    Type.Object({
+      name: text(),
+      copies: integer('The fewest copies that any key has in the data center.'),
+      copiesMax: integer(),
+      ...ServedCommands,
+    }),
+    { description: 'What the clients of the data center can run; unknown while it is away.' },
+  ),
+  loss: Type.Object(
+    {
+      strings: listKeyspaces('Keyspaces in which commands on plain strings would fail.'),
+      stringReads: listKeyspaces('Among those, the keyspaces in which even reads would fail.'),
+      majority: listKeyspaces('Keyspaces in which commands that need a majority would fail.'),
+      withoutCopy: listKeyspaces('Keyspaces with keys of which no copy would be up.'),
+      stopsChanges: boolean('Whether too few voters would be left to change the cluster.'),
+      summary: optional(text('What would stop, in words; absent if nothing would.')),
+    },
+    { description: 'What its loss would stop in the other data centers.' },
+  ),
 });
 
 const Warning = Type.Object({
@@ -166,14 +212,14 @@ export const StatusResponse = Type.Object({
   isInMinority: MinorityResponse,
   isServing: boolean('Whether every slot has a live replica.'),
   hasQuorum: boolean('Whether every slot has enough live replicas for its read and write quorums.'),
-  reads: Extent,
-  writes: Extent,
+  ...Served,
   verdict: Type.Enum(['healthy', 'degraded', 'unhealthy'], {
     description: 'A cluster is healthy if all its conditions are notes.',
   }),
   conditions: Type.Array(Condition, { description: 'What is wrong, the worst first.' }),
   warnings: Type.Array(Warning, { description: 'The conditions in the form of release 0.4.0.' }),
   members: Type.Array(Member),
+  dataCenters: optional(Type.Array(DataCenter, { description: 'Absent if there is only one.' })),
   owners: Type.Array(SlotOwner, {
     description: 'Slot ranges and the node to contact for each: [from, to, name].',
   }),
@@ -193,5 +239,6 @@ export const StatusResponse = Type.Object({
 
 export type ReadinessResponse = Json<typeof ReadinessResponse>;
 export type TransferProgress = Omit<Json<typeof Rebuild>, 'node'>;
+export type DataCenter = Json<typeof DataCenter>;
 export type Member = Json<typeof Member>;
 export type StatusResponse = Json<typeof StatusResponse>;

@@ -32,6 +32,7 @@ import { empty, notice, renderError } from './ui/components.ts';
 import { closeDialog, Overlays } from './ui/dialog.ts';
 import { useLoaded, useReport } from './ui/hooks.ts';
 import { b, button, type Child, div, p, tag, use } from './ui/tags.ts';
+import { confirmDiscard } from './ui/unsaved-changes.ts';
 
 const STATUS_MS = 1_500;
 const NODES_MS = 5_000;
@@ -63,7 +64,8 @@ function Console(): Child {
   }
   if (user === undefined)
     return tag('main')({ class: 'login' }, renderError(error) ?? p('Loading…'));
-  const frame = use(Frame, { user, sessionError: error, onLogIn: () => setWantsLogin(true) });
+  const onLogIn = () => setWantsLogin(confirmDiscard());
+  const frame = use(Frame, { user, sessionError: error, onLogIn });
   return h(UserContext.Provider, { value: user }, frame) as Child;
 }
 
@@ -71,8 +73,10 @@ function useRoute(): readonly string[] {
   const [route, setRoute] = useState(parseRoute(location.hash));
   // An ordinary effect runs after the first paint, and would miss a click before that.
   useLayoutEffect(() => {
-    const follow = () => {
-      closeDialog();
+    const follow = ({ oldURL }: HashChangeEvent) => {
+      // A change of the address cannot be cancelled, only undone.
+      if (confirmDiscard()) closeDialog();
+      else history.pushState(null, '', oldURL);
       setRoute(parseRoute(location.hash));
     };
     addEventListener('hashchange', follow);

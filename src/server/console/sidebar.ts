@@ -8,6 +8,7 @@ import { mayOpen, PAGES } from './pages.ts';
 import type { Cluster, CurrentUser } from './shell/contexts.ts';
 import { icon, logo } from './ui/icons.ts';
 import { a, b, button, type Child, div, p, small, span, tag } from './ui/tags.ts';
+import { confirmDiscard } from './ui/unsaved-changes.ts';
 
 interface SidebarProps {
   readonly user: CurrentUser;
@@ -39,6 +40,7 @@ export function Sidebar({ user, cluster, path, onLogIn }: SidebarProps): Child {
   );
   const verdict = cluster && verdictOf(cluster);
   const leave = () => {
+    if (!confirmDiscard()) return;
     logOut();
     location.reload();
   };

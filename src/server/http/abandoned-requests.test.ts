@@ -7,8 +7,8 @@ import { TestStore } from '../../../test/support/server/test-store.ts';
 import { nodeClock } from '../../base/host/node-clock.ts';
 import { silentLog } from '../../base/host/node-log.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
+import { PauseDetector } from '../../dynamo/admission/pause-detector.ts';
 import type { IssuedWrite } from '../../dynamo/protocol/request.ts';
-import { PauseDetector } from '../../dynamo/replication/load/pause-detector.ts';
 import { createKeyspaceFormat } from '../../tools/config/keyspace-options.ts';
 import { startHttpServer } from './http-server.ts';
 
@@ -62,7 +62,16 @@ async function startServer(t: TestContext) {
     });
     return started.promise;
   };
-  return { catchWrite, send, freeze, store, wait, whenResumed: () => pauses.resumption };
+  return {
+    catchWrite,
+    clock,
+    resp,
+    send,
+    freeze,
+    store,
+    wait,
+    whenResumed: () => pauses.resumption,
+  };
 }
 
 test('after a pause, only the write of a client that has left gets a cutoff', async (t) => {
@@ -138,5 +147,17 @@ test('the time in which a request is held for a clock inquiry counts as a wait',
     const { issuer } = await writing;
     await once(socket.end(), 'close');
     ok(issuer.cutoff !== undefined, request);
+  }
+});
+
+test('a request to the holder of a lease starts only after another poll', async (t) => {
+  const { catchWrite, clock, resp, send } = await startServer(t);
+  Object.defineProperty(resp, 'holdsLease', { value: true });
+  const polls = t.mock.method(clock, 'afterNextPoll').mock;
+  for (const [index, request] of REQUESTS.entries()) {
+    const started = catchWrite();
+    const socket = send(request);
+    await started.finally(() => socket.destroy());
+    equal(polls.callCount(), index + 1);
   }
 });

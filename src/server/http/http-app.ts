@@ -15,6 +15,7 @@ import { Reporter } from '../reports/reporter.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
 import { awaitClockInquiries, watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
+import { DATA_CENTER_ROUTES } from './admin/data-center-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
 import { LOAD_ROUTES } from './admin/load-routes.ts';
@@ -113,6 +114,12 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   const methods = methodsByPath(app);
   watchConnections(app, view);
   awaitClockInquiries(app, view);
+  // A revocation may be unread if the virtual machine was paused (flow/held-input.ts).
+  app.addHook('preHandler', (_request, _reply, done) => {
+    const { info } = view.resp;
+    if (info.holdsLease) info.clock.afterNextPoll(done);
+    else done();
+  });
   app.addHook('onRequest', async (request, reply) => {
     // Every response may change, so caches must revalidate it.
     reply.header('cache-control', 'no-cache');
@@ -165,6 +172,7 @@ async function addRoutes(
   app.register(async (scope) => addRedisRoutes(scope, shared));
   add('changes', FEED_ROUTES, acceptJson);
   add('members', MEMBER_ROUTES, acceptJson);
+  add('members', DATA_CENTER_ROUTES, acceptJson);
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);
   add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...LOAD_ROUTES, ...DEFINITION_ROUTES]);

@@ -8,7 +8,7 @@ import type { KeyspaceChanges } from '../../cluster/node/control/keyspaces/keysp
 import type { JoiningNode } from '../../cluster/node/control/members/member-changes.ts';
 import type { ScaleReport } from '../../cluster/node/control/scaling/scaler.ts';
 import type { ChangeFeed } from '../../cluster/node/feed/change-feed.ts';
-import type { RepairScheduler } from '../../cluster/node/repair-scheduler.ts';
+import type { RepairScheduler } from '../../dynamo/replication/repair/repair-scheduler.ts';
 import type { ObservedNode, ProcessView } from '../reports/process-view.ts';
 import type { RespServer } from '../resp/resp-server.ts';
 import type { KeyspaceFormat } from './keyspace-format.ts';

@@ -1,7 +1,11 @@
 // Determines whether clients should send requests to this node, for /readyz and the metric
 // kvorum_serving.
 
-import type { ServedRequests } from '../../cluster/node/served-requests.ts';
+import {
+  NOTHING_SERVED,
+  reportExtents,
+  type ServedRequests,
+} from '../../cluster/node/served-requests.ts';
 import type { ReadinessResponse } from '../api/status.ts';
 import type { ObservedNode, ProcessView } from './process-view.ts';
 
@@ -10,14 +14,12 @@ export const REQUEST_KINDS = ['reads', 'writes'] as const;
 
 type RequestKind = (typeof REQUEST_KINDS)[number];
 
-const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as const;
-
 /**
  * A node is ready if it serves at least some requests. All other nodes reject the same requests, so
  * removing them all from a load balancer would only stop what still works: with full disks, the
- * reads and the deletes that free space. For the same reason a node with an unusable disk gives up
- * its clients only to a machine in a better state. A machine is starting until all its processes
- * have begun to serve, so that a rolling restart waits for them.
+ * reads and the deletes that free space, and without a majority, GET and SET. For the same reason a
+ * node with an unusable disk gives up its clients only to a machine in a better state. A machine is
+ * starting until all its processes have begun to serve, so that a rolling restart waits for them.
  */
 export function readinessOf(
   view: Pick<ProcessView, 'machine' | 'running' | 'stage'>,
@@ -31,8 +33,8 @@ export function readinessOf(
     node === undefined || stage !== 'serving'
       ? `this node is ${stage}`
       : findReasonToRefuse(node, served, kinds);
-  const { hasQuorum, reads, writes } = served;
-  return { isReady: reason === undefined, stage, hasQuorum, reads, writes, reason };
+  const { hasQuorum } = served;
+  return { isReady: reason === undefined, stage, hasQuorum, ...reportExtents(served), reason };
 }
 
 function findReasonToRefuse(

@@ -1,7 +1,7 @@
 // Samples of a node's traffic and size. Samples keep whole latency histograms instead of quantiles,
 // so that they can be added up over time and over nodes without distorting the quantiles.
 
-import { LATENCY_BOUNDS_MS } from '../../cluster/node/metrics.ts';
+import { LATENCY_BOUNDS_MS } from '../../dynamo/admission/latency-histogram.ts';
 import type { CommandCalls, HistoryPoint } from '../api/reports.ts';
 
 /** What happened in one interval, and the size of the node at its end. */

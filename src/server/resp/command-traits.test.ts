@@ -5,6 +5,7 @@ import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteSpan } from '../../base/bytes.ts';
 import { keysOf, onlyKeyOf, usesKeys } from '../../redis/commands/command-keys.ts';
+import { PUBLISH_COMMANDS } from '../../redis/commands/scripts/script-channels.ts';
 import { type Order, resolveTrait, type Traits } from '../../redis/commands/traits.ts';
 import { findKeylessClaim } from '../../redis/routing/command-ordering.ts';
 import type { ServerCommand } from '../../redis/server-state/client-call.ts';
@@ -75,6 +76,12 @@ const RULES: readonly Rule[] = [
       );
     },
     canary: ['eval', { path: 'leader' }],
+  },
+  {
+    title: 'the analysis of scripts knows each command that publishes',
+    holds: ({ name, traits: { publishesTo } }) =>
+      publishesTo === undefined || PUBLISH_COMMANDS[publishesTo] === name,
+    canary: ['spublish', { publishesTo: 'channels' }],
   },
   {
     title: 'exactly the commands that a leader can run are in the atomic part of a transaction',

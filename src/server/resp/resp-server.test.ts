@@ -32,6 +32,7 @@ const NO_STORE = {
   wallMs: () => 0,
   transactions: { setRunner: () => undefined },
   gate: new TestGate(),
+  plain: {},
   keyspaces: [],
 } as unknown as Store;
 

@@ -289,6 +289,10 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#sentinelDependencies = this.#deriveSentinelDependencies();
   }
 
+  get holdsLease(): boolean {
+    return this.node.plain.holdsLease === true || this.remoteSubscribers.holdsLease;
+  }
+
   get timeLeadMs(): number {
     return this.node.timeLeadMs ?? 0;
   }

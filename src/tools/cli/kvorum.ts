@@ -63,6 +63,11 @@ const COMMANDS: readonly CommandRow[] = [
     load: async () => (await import('./cluster/recover.ts')).defineRecover,
   },
   {
+    name: 'data-center',
+    summary: 'list, add and remove the data centers of a cluster',
+    load: async () => (await import('./cluster/data-center.ts')).defineDataCenter,
+  },
+  {
     name: 'keyspace',
     summary: 'list, create, alter and drop the keyspaces of a cluster',
     load: async () => (await import('./cluster/keyspace.ts')).defineKeyspace,

@@ -21,7 +21,7 @@ interface ReverseProxy {
 export type HttpDestination = Cluster | ReverseProxy;
 
 export interface TunnelRequest {
-  readonly method: 'POST' | 'DELETE';
+  readonly method: 'GET' | 'POST' | 'DELETE';
   readonly path: string;
   readonly body?: object;
   /** How long the node may be silent, in addition to the client's timeout. */

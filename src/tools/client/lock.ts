@@ -10,6 +10,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { hasCode, KvorumError } from '../../base/errors.ts';
+import { shortenByDrift } from '../../base/host/clock-drift.ts';
 import { checkBytes, checkInteger, checkWaitMs } from './argument-checks.ts';
 import type { Cluster } from './cluster.ts';
 import { ContentionError } from './contention-error.ts';
@@ -47,8 +48,6 @@ const TTL_MS_MIN = 100;
 /** The longest delay of a timer in Node.js. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const WAIT_MS = 60_000;
-/** The share of the lease that the holder relies on. The rest allows for drifting clocks. */
-const TRUSTED_SHARE = 0.9;
 const RENEWALS_PER_LEASE = 3;
 const POLL_MS_MIN = 10;
 const POLL_MS_MAX = 250;
@@ -178,7 +177,7 @@ class HeldLock implements Lock {
   }
 
   #extend(sentMs: number): void {
-    this.#validUntilMs = sentMs + TRUSTED_SHARE * this.#key.ttlMs;
+    this.#validUntilMs = sentMs + shortenByDrift(this.#key.ttlMs);
     this.#lastFailure = undefined;
     clearTimeout(this.#expiryTimer);
     const leftMs = Math.max(0, this.#validUntilMs - performance.now());

@@ -60,8 +60,14 @@ export async function refuseLoopback(
 async function isOnOtherMachine(address: Address): Promise<boolean> {
   const { host } = splitAddress(address);
   if (isLoopback(host) || isWildcard(address)) return false;
-  const resolved = await lookup(host, { all: true }).catch(() => []);
+  const resolved = await resolveHost(host);
   const own = Object.values(networkInterfaces()).flatMap((entries) => entries ?? []);
   const isOwn = (ip: string) => isLoopback(ip) || own.some((each) => each.address === ip);
-  return resolved.length > 0 && !resolved.some((each) => isOwn(each.address));
+  return resolved.length > 0 && !resolved.some(isOwn);
+}
+
+/** Resolves with the IP addresses of a host name, or with none if its lookup fails. */
+export async function resolveHost(name: string): Promise<string[]> {
+  const resolved = await lookup(name, { all: true }).catch(() => []);
+  return resolved.map(({ address }) => address);
 }

@@ -27,7 +27,6 @@ import { beginRejoin, finishRejoin, type Rejoin } from '../../cluster/node/ident
 import type { Node } from '../../cluster/node/node.ts';
 import type { OpenedDirectory } from '../../cluster/node/node-options.ts';
 import { startNode } from '../../cluster/node/start-node.ts';
-import { PlacedTopology } from '../../cluster/topology/placed-topology.ts';
 import { type ClusterMember, isPresent } from '../../cluster/topology/topology.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
 import { BALLAST_BYTES, readIdentity } from '../../parts/storage/open-engine.ts';
@@ -49,7 +48,7 @@ import { BackupHistoryFile } from './backup-history-file.ts';
 import { listProcessSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
 import { readCreationTime, refuseForeignFiles } from './directory-entries.ts';
-import { refuseLoopback, requireLink } from './join-checks.ts';
+import { refuseLoopback, requireLink, resolveHost } from './join-checks.ts';
 import {
   findMembers,
   type JoinedCluster,
@@ -66,7 +65,12 @@ import { makePrivate } from './private-directory.ts';
 import { findProcessConditions } from './process-conditions.ts';
 import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
 import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts';
-import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
+import {
+  firstTopology,
+  knowsMembers,
+  placeFirstTopology,
+  warnOfOverriddenKeyspaces,
+} from './recorded-keyspaces.ts';
 import { SentinelListeners } from './sentinel-listeners.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
 import { waitForStart } from './start-wait.ts';
@@ -237,8 +241,8 @@ export class NodeProcess implements LinkedNode {
     });
     await this.#openFiles.start();
     const existing = await openExistingNodeDisk(dataDirectory).catch(() => undefined);
-    if (existing !== undefined) {
-      const configured = new PlacedTopology(topology);
+    if (existing !== undefined && (await knowsMembers(this.#config, existing))) {
+      const configured = await placeFirstTopology(topology, existing);
       await this.#warmUp({ topology: configured, disk: existing });
     }
     await this.#startServers(access);
@@ -265,6 +269,7 @@ export class NodeProcess implements LinkedNode {
       const guard = {
         contacts: listContacts(this.#config),
         directoryCreatedMs: await readCreationTime(dataDirectory),
+        resolveHost,
         onRefused: this.#rejoinDue.reject,
       };
       const options = {
@@ -357,8 +362,9 @@ export class NodeProcess implements LinkedNode {
     const lock = await disk.lock();
     const finding = this.#findCluster(disk).finally(() => lock.release());
     const { topology: stated, clusterUuid } = await finding;
-    const own = stated.members.find(({ name }) => name === member.name) ?? member;
-    return { placed: new PlacedTopology(stated), self: own.id, clusterUuid };
+    const placed = await placeFirstTopology(stated, disk);
+    const own = placed.members.find(({ name }) => name === member.name) ?? member;
+    return { placed, self: own.id, clusterUuid };
   }
 
   async #findCluster(disk: Disk): Promise<JoinedCluster> {

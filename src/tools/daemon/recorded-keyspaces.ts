@@ -1,9 +1,10 @@
 // Reconciles a node's configuration with the keyspaces that commands have defined. The cluster's
 // definition wins, and a file that differs from it never keeps a node from starting.
 
+import { hasCode } from '../../base/errors.ts';
 import type { Disk, Log } from '../../base/host/host.ts';
 import { silentLog } from '../../base/host/node-log.ts';
-import type { PlacedTopology } from '../../cluster/topology/placed-topology.ts';
+import { PlacedTopology } from '../../cluster/topology/placed-topology.ts';
 import type { Topology } from '../../cluster/topology/topology.ts';
 import { decodeTopology } from '../../cluster/topology/topology-codec.ts';
 import { databaseOf, isPlainDatabase, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
@@ -34,6 +35,30 @@ export async function firstTopology(
     return typeof each === 'number' ? { number, n: each } : { number, n: 0, copies: each };
   });
   return { ...topology, clusterId: clusterIdOf(clusterName, { ...topology, keyspaces }) };
+}
+
+/**
+ * Places the configured first topology. A member list need not have the data centers that the
+ * keyspaces of the file name, if the directory has a later topology, as after a loss or in a clone.
+ * Nor does a list have the id of a node that has taken the name of a lost member.
+ * Rejects with PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
+ */
+export async function placeFirstTopology(topology: Topology, disk: Disk): Promise<PlacedTopology> {
+  const { clusterId, keyspaces, members } = topology;
+  const identity = await readIdentity(disk).catch(() => undefined);
+  if (identity?.topology === undefined) return new PlacedTopology(topology);
+  const isListed = members.some(({ id }) => id === identity.nodeId);
+  try {
+    if (isListed || identity.clusterId !== clusterId) return new PlacedTopology(topology);
+  } catch (error) {
+    if (!hasCode(error, 'PLACEMENT_IMPOSSIBLE') && !hasCode(error, 'LEVEL_IMPOSSIBLE')) throw error;
+  }
+  return new PlacedTopology({ ...decodeTopology(identity.topology), clusterId, keyspaces });
+}
+
+/** Whether the node has a topology before it joins. Its keyspaces may not fit itself alone. */
+export async function knowsMembers({ isListed }: NodeConfig, disk: Disk): Promise<boolean> {
+  return isListed || (await readIdentity(disk).catch(() => undefined))?.topology !== undefined;
 }
 
 /** Logs each [[keyspaces]] table that differs from what the cluster has decided. */

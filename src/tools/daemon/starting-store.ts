@@ -17,6 +17,7 @@ import {
 } from '../../cluster/node/status.ts';
 import type { ChangeLibraries, Store } from '../../cluster/node/store.ts';
 import type { Topology } from '../../cluster/topology/topology.ts';
+import type { Gate } from '../../dynamo/admission/admission.ts';
 import type { TransactionRequest, TransactionRunner } from '../../dynamo/protocol/execution.ts';
 import {
   type GetRequest,
@@ -26,7 +27,6 @@ import {
   NO_FAST_PATH,
 } from '../../dynamo/protocol/request.ts';
 import type { Issuer } from '../../dynamo/protocol/write-guard.ts';
-import type { Gate } from '../../dynamo/replication/load/admission.ts';
 
 /** A gate that admits everything, because every request gets a LOADING reply anyway. */
 const OPEN_GATE: Gate = {
@@ -173,8 +173,8 @@ export class StartingStore implements Store {
     return this.node?.keyFigures() ?? { keyspaces: [], expired: 0 };
   }
 
-  whenApplied(keyspace: KeyspaceNumber): Promise<void> | undefined {
-    return this.node?.whenApplied(keyspace);
+  whenCountable(keyspace: KeyspaceNumber, slots: SlotSet): Promise<void> | undefined {
+    return this.node?.whenCountable(keyspace, slots);
   }
 
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number {

@@ -13,6 +13,10 @@ type SettingValue = string | number | boolean;
 export interface ClusterOptions {
   /** The number of nodes, from 1 to 16. The default is 3. */
   readonly nodes?: number | undefined;
+  /** The number of nodes in each data center, in place of `nodes`: `{ east: 3, west: 3 }`. */
+  readonly dataCenters?: Readonly<Record<string, number>> | undefined;
+  /** The delay between data centers in each direction. `heal()` returns to it. */
+  readonly delayMs?: number | undefined;
   /** The Redis port of `n1`, as for `kvorum dev --port`. By default, free ports are chosen. */
   readonly port?: number | undefined;
   /** Keyspaces besides the predefined databases, or in their place. */
@@ -32,13 +36,17 @@ export interface KeyspaceOptions {
   readonly name: string;
   readonly consistency?: 'eventual' | 'linearizable';
   readonly 'conflict-rule'?: 'latest' | 'siblings' | 'merge';
-  readonly [option: string]: SettingValue | undefined;
+  /** The number of replicas, in total or for each data center. */
+  readonly n?: number | Readonly<Record<string, number>> | undefined;
+  readonly [option: string]: SettingValue | Readonly<Record<string, number>> | undefined;
 }
 
 /** A node keeps its addresses and its directory when it is restarted. */
 export interface ClusterNode {
   /** `n1`, `n2` and so on. */
   readonly name: string;
+  /** `dc1` in a cluster without `dataCenters`. */
+  readonly dataCenter: string;
   /** The URL for any Redis client: `redis://127.0.0.1:PORT`. */
   readonly url: string;
   readonly host: string;
@@ -50,7 +58,8 @@ export interface ClusterNode {
 
 /**
  * Each method resolves when it has taken effect: every running node considers the nodes that it
- * can reach alive, and the other nodes down. A node is given by its name or its object.
+ * can reach alive, and the other nodes down. A node is given by its name or its object. The
+ * name of a data center stands for all of its nodes.
  */
 export interface Cluster extends AsyncDisposable {
   readonly nodes: readonly [ClusterNode, ...ClusterNode[]];
@@ -58,6 +67,8 @@ export interface Cluster extends AsyncDisposable {
   kill(node: string | ClusterNode): Promise<void>;
   /** Starts a node again with its data. A node that still runs is killed first. */
   restart(node: string | ClusterNode): Promise<void>;
+  /** Ends a node for good, and erases its data. It stays in `nodes`. */
+  lose(node: string | ClusterNode): Promise<void>;
   /** Freezes a node with SIGSTOP. Its connections stay open, and get no replies. */
   pause(node: string | ClusterNode): Promise<void>;
   resume(node: string | ClusterNode): Promise<void>;
@@ -67,10 +78,10 @@ export interface Cluster extends AsyncDisposable {
   partition(...groups: readonly (readonly (string | ClusterNode)[])[]): Promise<void>;
   /** Delays each message between this node and the other nodes by `ms` in each direction. */
   delay(node: string | ClusterNode, ms: number): Promise<void>;
-  /** Ends all partitions and delays. Killed and paused nodes stay as they are. */
+  /** Ends all partitions, and all delays except `delayMs`. Killed and paused nodes stay so. */
   heal(): Promise<void>;
-  /** Starts another node, and resolves when it has received its keys. */
-  addNode(): Promise<ClusterNode>;
+  /** Starts another node, and resolves when it has received its keys. `dataCenter` may be new. */
+  addNode(options?: { readonly dataCenter?: string | undefined }): Promise<ClusterNode>;
   /** Deletes the keys of all keyspaces. */
   flush(): Promise<void>;
   /** Ends all nodes and removes their data. It may be called more than once. */
@@ -84,12 +95,13 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
   const addNodesOf = (response: DevResponse) => {
     const { password } = options;
     const login = password === undefined ? '' : `default:${encodeURIComponent(password)}@`;
-    for (const { name, clientAddress, httpAddress, directory } of response.nodes) {
+    for (const report of response.nodes) {
+      const { name, dataCenter = 'dc1', clientAddress, httpAddress, directory } = report;
       if (nodes.some((node) => node.name === name)) continue;
       const [host = '', port] = clientAddress.split(':');
       const url = `redis://${login}${clientAddress}`;
       const httpUrl = `http://${httpAddress}`;
-      nodes.push({ name, url, host, port: Number(port), httpUrl, directory });
+      nodes.push({ name, dataCenter, url, host, port: Number(port), httpUrl, directory });
     }
   };
   try {
@@ -103,6 +115,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
     nodes: nodes as [ClusterNode, ...ClusterNode[]],
     kill: (node) => perform({ action: 'kill', node: nameOf(node) }),
     restart: (node) => perform({ action: 'restart', node: nameOf(node) }),
+    lose: (node) => perform({ action: 'lose', node: nameOf(node) }),
     pause: (node) => perform({ action: 'pause', node: nameOf(node) }),
     resume: (node) => perform({ action: 'resume', node: nameOf(node) }),
     isolate: (node) => perform({ action: 'isolate', node: nameOf(node) }),
@@ -110,8 +123,10 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
     delay: (node, ms) => perform({ action: 'delay', node: nameOf(node), ms }),
     heal: () => perform({ action: 'heal' }),
     flush: () => perform({ action: 'flush' }),
-    async addNode() {
-      const response = await child.request({ action: 'add-node' });
+    async addNode(place) {
+      // A name in place of the object would otherwise be ignored.
+      const dataCenter = typeof place === 'string' ? place : place?.dataCenter;
+      const response = await child.request({ action: 'add-node', dataCenter });
       addNodesOf(response);
       return nodes.find(({ name }) => name === response.added) as ClusterNode;
     },

@@ -40,10 +40,14 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await browser.click(submit);
     await until('the dialog has closed', async () => !(await isOpen()));
   };
+  /** The node may have a value before the page knows that, and the page asks until then. */
+  const untilSaved = () =>
+    until('the page has no edit', async () => !(await browser.text()).includes('Unsaved changes'));
   const save = async (text: string, key: string, expected: string) => {
     await browser.type('Value', text);
     await browser.click('Save');
     await until('it is saved', async () => (await stored('GET', key)) === expected);
+    await untilSaved();
   };
 
   await t.test('a mistyped URL leaves the other pages usable', async () => {
@@ -97,6 +101,7 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await browser.type('Value', 'both');
     await browser.click('Save');
     await until('one value is left', async () => (await (await fetch(url)).text()) === 'both');
+    await untilSaved();
   });
 
   await t.test('creates and edits sets, sorted sets and streams', async () => {
@@ -131,6 +136,7 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await browser.type('Value', (await browser.field('Value')).replace('false', 'true'));
     await browser.click('Save');
     await see('Saved');
+    await untilSaved();
     equal(await stored('JSON.GET', 'doc'), text.replace('false', 'true'));
     ok(Number(await redis.send('TTL', 'doc')) > 0);
   });
@@ -140,12 +146,49 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await openKey('draft');
     await browser.type('Value', '[1,]');
     await browser.click('Save');
-    await see('Trailing comma at line 1 column 4.');
+    await see('Trailing comma at line 1 column 4. Nothing was saved.');
+    await browser.type('Value', '[\n  1,\n  tru\n]');
+    await browser.click('Save');
+    await see('The cursor is in line 3: tru');
+    equal(await browser.evaluate('document.activeElement.selectionStart'), 12);
     await redis.send('JSON.ARRAPPEND', 'draft', '$', '2');
     await browser.type('Value', '[3]');
     await browser.click('Save');
     await see('Another client has changed');
     equal(await stored('JSON.GET', 'draft'), '[1,2]');
+    // A change of the expiry loads the other client's document, which must not replace the edit.
+    await fill('Change expiry', { 'Expires in': '900' }, 'Save expiry');
+    await see('Expires in');
+    equal(await browser.field('Value'), '[3]');
+    await browser.answer(true, () => browser.click('Reload key'));
+    await until('it is loaded', async () => (await browser.field('Value')).includes('2'));
+  });
+
+  await t.test('an edit in a dialog is dropped only after a question', async () => {
+    await redis.send('HSET', 'profile', 'name', 'Ann');
+    await openKey('profile');
+    await browser.click('Edit field name');
+    await browser.type('Value', 'Bo');
+    await browser.answer(false, () => browser.evaluate('history.back()'));
+    await browser.click('Save');
+    await until('it is saved', async () => (await stored('HGET', 'profile', 'name')) === 'Bo');
+  });
+
+  await t.test('a string without an expiry does not get the default of its keyspace', async () => {
+    const body = JSON.stringify({ name: 'cache', ttl: '1h' });
+    ok((await fetch(`${n1.httpUrl}/v1/keyspaces`, { method: 'POST', body })).ok);
+    const url = `${n1.httpUrl}/v1/keyspaces/cache/keys/page`;
+    const cache = await cluster.connect(0);
+    await cache.send('SELECT', 'cache');
+    await cache.send('SET', 'page', 'old');
+    equal(await cache.send('PERSIST', 'page'), 1);
+    await openKey('page', 'cache');
+    await browser.type('Value', 'new');
+    await browser.click('Save');
+    await until('it is saved', async () => (await (await fetch(url)).text()) === 'new');
+    equal(await cache.send('TTL', 'page'), -1);
+    await cache.close();
+    await untilSaved();
   });
 
   await t.test('pages through a list, and refuses an edit after it has shifted', async () => {
@@ -170,12 +213,16 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await go('data/default');
     // The page of the previous key has the same button, and a change of page closes its dialog.
     await until('no key is open', () => browser.evaluate(`!document.querySelector('.key-head')`));
+    await browser.type('Search keys', 'old:');
+    await browser.press('Enter');
     await browser.click('Bulk delete…');
-    await browser.type('Pattern', 'old:*');
+    equal(await browser.field('Pattern'), 'old:*');
     await browser.click('Count keys');
     await browser.click('Delete 600 keys');
     await see('Deleted 600 keys');
     equal(await stored('KEYS', 'old*'), 'older');
+    await browser.type('Search keys', '');
+    await browser.press('Enter');
     await browser.click('(empty key)');
     equal(await browser.field('Value'), 'of the empty key');
   });

@@ -120,6 +120,68 @@ test('the console', requires('chromium'), async (t) => {
     equal(await stored('GET', 'user:1'), '{"name":"Bo B"}');
   });
 
+  const openKey = async (key: string) => {
+    await browser.open(`${n1.httpUrl}/#/data/default/${Buffer.from(key).toString('base64url')}`);
+    await browser.page.locator('.key-head h2', { hasText: key }).waitFor();
+  };
+  const untilStored = (expected: string, ...words: [string, ...string[]]) =>
+    until(`${expected} is stored`, async () => (await stored(...words)) === expected);
+
+  await t.test('a hash shows the expiries of its fields, and an edit keeps them', async () => {
+    const expiresAt = String(Date.now() + 100.5 * 3_600_000);
+    await redis.send('HSET', 'login', 'name', 'Ann');
+    await redis.send('HSETEX', 'login', 'PXAT', expiresAt, 'FIELDS', '1', 'code', '71');
+    await redis.send('PEXPIREAT', 'login', '4102444800123');
+    await openKey('login');
+    await browser.waitForText('never');
+    match(await browser.text(), /code\s+71\s+4 d(ays)? 4 h/);
+    await browser.click('Edit field code');
+    await browser.type('Value', '72');
+    await browser.click('Save');
+    await browser.click('Edit field code');
+    equal(await browser.field('Value'), '72');
+    await browser.click('Cancel');
+    equal(await stored('HMGET', 'login', 'code', 'name'), '72,Ann');
+    equal(await stored('HPEXPIRETIME', 'login', 'FIELDS', '2', 'code', 'name'), `${expiresAt},-1`);
+    equal(await stored('PEXPIRETIME', 'login'), '4102444800123');
+  });
+
+  await redis.send('JSON.SET', 'document', '$', '1');
+  await redis.send('SET', 'string', '1');
+  for (const [key, read] of [
+    ['document', 'JSON.GET'],
+    ['string', 'GET'],
+  ] as const) {
+    await t.test(`a ${key} can be edited again while a save is being finished`, async () => {
+      await redis.send('PEXPIREAT', key, '4102444800123');
+      await openKey(key);
+      await browser.type('Value', '2');
+      await browser.withReadsHeld(async () => {
+        await browser.click('Save');
+        await until('it is saved', async () => !(await browser.text()).includes('Unsaved changes'));
+        equal(await browser.field('Value'), '2');
+        await browser.type('Value', '23');
+      });
+      await browser.click('Save');
+      await untilStored('23', read, key);
+      equal(await stored('PEXPIRETIME', key), '4102444800123');
+    });
+
+    await t.test(`an edit of a ${key} is dropped only after a question`, async () => {
+      await browser.type('Value', '4');
+      const address = browser.page.url();
+      for (const control of ['user:1', 'Command line', 'Reload key']) {
+        equal(await browser.answer(false, () => browser.click(control)), 'confirm', control);
+        await until('the address is restored', () => browser.page.url() === address);
+      }
+      const reload = () => browser.evaluate('void setTimeout(() => location.reload())');
+      equal(await browser.answer(false, reload), 'beforeunload');
+      equal(await browser.field('Value'), '4');
+      await browser.answer(true, () => browser.click('Reload key'));
+      await until('the edit is dropped', async () => (await browser.field('Value')) === '23');
+    });
+  }
+
   await t.test('the command line completes, quotes and recalls', async () => {
     await browser.click('Command line');
     await browser.type('Command', 'hgeta');

@@ -385,6 +385,7 @@ test('the HTTP API', async (t) => {
       ['default/keys/bad', put({ 'x-kvorum-context': elsewhere }), 400, 'BAD_CONTEXT'],
       ['default/keys/bad', put({ 'if-match': 'junk' }), 400, 'BAD_REQUEST'],
       ['default/keys/bad?ttl=-1', put({}), 400, 'BAD_REQUEST'],
+      ['default/keys/bad?ttl=1&keepTtl=true', put({}), 400, 'BAD_REQUEST'],
       [
         'default/keys/bad',
         { ...put({}), body: Buffer.alloc(16 * 1024 * 1024 + 1) },

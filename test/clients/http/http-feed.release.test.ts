@@ -71,7 +71,7 @@ test('the change feed over HTTP', async (t) => {
     equal((await send('DELETE', '/v1/consumers/lister')).status, 200);
   });
 
-  await t.test('a document appears as deleted to a user without JSON.GET', async () => {
+  await t.test('a user without JSON.GET is refused a document, but not its key', async () => {
     await redis.send('JSON.SET', 'doc', '$', '{"pin":1}');
     await redis.send('ACL', 'SETUSER', 'indexer', 'on', '>secret', '+@read', '~doc');
     const readKeys = async (values = true) => {
@@ -80,9 +80,19 @@ test('the change feed over HTTP', async (t) => {
     const document = { keyspace, key: 'doc', type: 'json' };
     deepEqual(await readKeys(), [{ ...document, items: ['{"pin":1}'] }]);
     await redis.send('ACL', 'SETUSER', 'indexer', '-@json');
-    deepEqual(await readKeys(), [{ keyspace, key: 'doc', deleted: true }]);
+    const refusal = await post({ consumer: 'documents' }, 'indexer');
+    equal(refusal.status, 403);
+    match(await refusal.text(), /no permission for json.get.*doc.*ACL SETUSER/);
     deepEqual(await readKeys(false), [document]);
     equal((await send('DELETE', '/v1/consumers/documents')).status, 200);
+  });
+
+  await t.test('a key is refused if only the commands of other types may read it', async () => {
+    const rules = ['+@read', '~doc', '(+get ~other)'];
+    await redis.send('ACL', 'SETUSER', 'selective', 'on', '>secret', ...rules);
+    const refusal = await post({ consumer: 'selective', prefix: 'other' }, 'selective');
+    match(await refusal.text(), /no permission for hgetall.*hash key.*other/);
+    equal((await send('DELETE', '/v1/consumers/selective')).status, 200);
   });
 
   await t.test('the list, the status and the metrics show the lag', async () => {

@@ -7,17 +7,10 @@ import type { Clock } from '../../../src/base/host/host.ts';
 import type { NodeId } from '../../../src/base/ids.ts';
 import { SlotSet } from '../../../src/base/slot-set.ts';
 import { listCopies } from '../../../src/cluster/keyspace/slot-reads/local-copies.ts';
-import {
-  objectReply,
-  refusal,
-  watermarksIn,
-} from '../../../src/cluster/node/transport/responder.ts';
+import { PauseDetector } from '../../../src/dynamo/admission/pause-detector.ts';
+import { countLocalKeys } from '../../../src/dynamo/local-data/local-keys.ts';
 import type { MemberIndex } from '../../../src/dynamo/protocol/addressing.ts';
-import type {
-  ClusterView,
-  PeerCall,
-  RequestSender,
-} from '../../../src/dynamo/protocol/cluster-view.ts';
+import type { ClusterView } from '../../../src/dynamo/protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import {
   readReply,
@@ -30,7 +23,10 @@ import type {
   Request,
   StoreRequest,
 } from '../../../src/dynamo/protocol/messages/messages.ts';
+import { refusal } from '../../../src/dynamo/protocol/messages/refusals.ts';
 import { isTransferRequest } from '../../../src/dynamo/protocol/messages/transfer-messages.ts';
+import type { OutgoingRequest, RequestSender } from '../../../src/dynamo/protocol/peers.ts';
+import { objectReply, watermarksIn } from '../../../src/dynamo/replication/copy-responder.ts';
 import { BatchResponder } from '../../../src/dynamo/replication/fast-path/batch-responder.ts';
 import { compareVersions } from '../../../src/dynamo/replication/fast-path/reads/read-responder.ts';
 import { Comparison } from '../../../src/dynamo/replication/repair/comparison.ts';
@@ -40,7 +36,6 @@ import { ExpiringKeys } from '../../../src/dynamo/replication/replica/expiry/exp
 import { FieldExpirer } from '../../../src/dynamo/replication/replica/expiry/field-expirer.ts';
 import { HintStore } from '../../../src/dynamo/replication/replica/hint-store.ts';
 import { LiveIndex } from '../../../src/dynamo/replication/replica/live-index/live-index.ts';
-import { countLocalKeys } from '../../../src/dynamo/replication/replica/local-keys.ts';
 import { OwnActor } from '../../../src/dynamo/replication/replica/own-actor.ts';
 import { PurgeWatermarks } from '../../../src/dynamo/replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../../../src/dynamo/replication/replica/recovery/rebuild-state.ts';
@@ -109,7 +104,7 @@ export class Side {
       syncPoints: new SyncPoints(base, { stateOf }),
     };
     this.engine = engine;
-    this.replica = new Replica(loaded);
+    this.replica = new Replica(loaded, { engine, pauses: new PauseDetector(clock) });
     this.context = { ...loaded, replica: this.replica };
     this.#tables = new TableSender(this.context);
     this.#batches = new BatchResponder(this.context, (request) => this.#store(request));
@@ -127,7 +122,7 @@ export class Side {
     return this.#comparison;
   }
 
-  async #sendRequest(members: readonly MemberIndex[], call: PeerCall) {
+  async #sendRequest(members: readonly MemberIndex[], call: OutgoingRequest) {
     const { request } = call;
     const other = this.#other as Side;
     const { kind } = request;
@@ -190,8 +185,10 @@ export class Side {
   }
 
   async #store(request: StoreRequest): Promise<Reply> {
-    const merged = await this.replica.merge(KEYSPACE, request, request.object);
-    await this.replica.whenKept(KEYSPACE, merged);
+    const merged = await this.replica.merge(KEYSPACE, request, request.object, {
+      source: 'other-nodes',
+    });
+    await this.replica.whenVisible(KEYSPACE, merged);
     return { kind: 'stored', context: merged.context };
   }
 }

@@ -7,13 +7,13 @@ import type { Clock, Timer } from '../../../src/base/host/host.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../../src/base/ids.ts';
 import { actorOf } from '../../../src/dynamo/causality/dot.ts';
 import { decodeObject, encodeObject } from '../../../src/dynamo/causality/object-format.ts';
+import { deadFrom } from '../../../src/dynamo/causality/siblings.ts';
+import { DYING_MARK } from '../../../src/dynamo/local-data/entry-marks.ts';
 import type { KeyAt } from '../../../src/dynamo/protocol/addressing.ts';
 import { digestOf } from '../../../src/dynamo/protocol/key-digest.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import type { Request } from '../../../src/dynamo/protocol/messages/messages.ts';
 import { isPage, pageKey } from '../../../src/dynamo/protocol/page-keys.ts';
-import { DYING_MARK } from '../../../src/dynamo/replication/replica/entry-marks.ts';
-import { deadFrom } from '../../../src/dynamo/replication/replica/purge-watermarks.ts';
 import { SlotTransfer } from '../../../src/dynamo/replication/transfer/slot-transfer.ts';
 import { slotOf } from '../../../src/dynamo/ring/slot.ts';
 import {
@@ -106,7 +106,8 @@ export class TransferScenario {
     const value = hash.update(`${name} ${counter}`).digest();
     const sibling = { dot, time: 100 * counter + node, expiresAt, isTombstone, value };
     const object = encodeObject({ context: [dot], siblings: [sibling] });
-    const merge = () => side.replica.merge(KEYSPACE, keyAt(name, written.page), object);
+    const merge = () =>
+      side.replica.merge(KEYSPACE, keyAt(name, written.page), object, { source: 'other-nodes' });
     await side.context.stalls.run(object.length, merge);
   }
 

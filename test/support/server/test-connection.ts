@@ -61,6 +61,7 @@ export function testServer(
   const parts = {
     publisher,
     remoteSubscribers,
+    holdsLease: false,
     subscriptionLeases: new SubscriptionLeases(channels, store.servers, host),
     events: new KeyspaceEvents(publisher, store),
     tracking: new Tracking(store, host),

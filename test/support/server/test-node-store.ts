@@ -219,6 +219,8 @@ function withWallTime(clock: Clock, wallMs: () => number): Clock {
     after: (ms, run) => clock.after(ms, run),
     about: (ms, run) => clock.about(ms, run),
     atTickEnd: (run) => clock.atTickEnd(run),
+    afterPoll: (run) => clock.afterPoll(run),
+    afterNextPoll: (run) => clock.afterNextPoll(run),
     afterPromiseJobs: (run) => clock.afterPromiseJobs(run),
   };
 }

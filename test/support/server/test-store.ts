@@ -22,6 +22,7 @@ import {
   type Route,
 } from '../../../src/cluster/node/status.ts';
 import type { ChangeLibraries, Store } from '../../../src/cluster/node/store.ts';
+import type { Gate } from '../../../src/dynamo/admission/admission.ts';
 import type { Actor } from '../../../src/dynamo/causality/dot.ts';
 import type {
   Execution,
@@ -49,7 +50,6 @@ import {
   type WriteReceipt,
   type WriteRequest,
 } from '../../../src/dynamo/protocol/request.ts';
-import type { Gate } from '../../../src/dynamo/replication/load/admission.ts';
 import { slotOf } from '../../../src/dynamo/ring/slot.ts';
 import type { Proposal } from '../../../src/log/leader/proposals/proposal.ts';
 import { HeadCache } from '../../../src/parts/datatypes/head-cache.ts';
@@ -371,7 +371,7 @@ export class TestStore implements Store, ClusterInfo {
     return { keyspaces, expired: 0 };
   }
 
-  whenApplied(): undefined {
+  whenCountable(): undefined {
     return undefined;
   }
 

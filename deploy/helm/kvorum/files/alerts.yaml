@@ -31,6 +31,22 @@ groups:
           summary: A leader on {{ $labels.name }} makes no progress.
           remedy: Look for "leader stepped down" in the log of the node, and check its disk.
           docs: docs/operating/troubleshoot.md#a-leader-makes-no-progress
+      - alert: KvorumDataCenterAway
+        expr: max by (job, name) (kvorum_condition{kind="data-center-away"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The data center {{ $labels.name }} is down or cut off.
+          remedy: Run kvorum status in each data center, which says what has stopped and what to do.
+          docs: docs/operating/monitor.md#data-centers
+      - alert: KvorumDataCenterLags
+        expr: max by (job, name) (kvorum_condition{kind="data-center-lag"})
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The data center {{ $labels.name }} stays more than 15 s behind the others.
+          remedy: Start its stopped nodes, give the link more bandwidth, or write less.
+          docs: docs/operating/monitor.md#data-centers
       - alert: KvorumNodeInMinority
         expr: max by (job, name) (kvorum_condition{kind="minority"})
         for: 1m
@@ -158,7 +174,7 @@ groups:
       - alert: KvorumNeedsAttention
         expr: >-
           max by (job, name, kind)
-          (kvorum_condition{kind=~"overloaded|security|set-aside|starting|unreported"})
+          (kvorum_condition{kind=~"overloaded|security|set-aside|starting|unfinished-restore|unreported"})
         for: 15m
         labels: { severity: warning }
         annotations:

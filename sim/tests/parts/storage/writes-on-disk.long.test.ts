@@ -3,9 +3,9 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
+import { KeyLoads } from '../../../../src/dynamo/local-data/key-loads.ts';
 import { ItemReader } from '../../../../src/dynamo/protocol/messages/batch-items.ts';
 import { isPage, isPageSpan } from '../../../../src/dynamo/protocol/page-keys.ts';
-import { KeyLoads } from '../../../../src/dynamo/replication/fast-path/key-loads.ts';
 import { Replica } from '../../../../src/dynamo/replication/replica/replica.ts';
 import { Checker } from '../../../../src/log/leader/check/check.ts';
 import { WriteSet } from '../../../../src/log/leader/write-set/write-set.ts';

@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Node } from '../../../../src/cluster/node/node.ts';
-import { CREATED_BYTES_MAX } from '../../../../src/dynamo/replication/quorum/growing-edits.ts';
+import { CREATED_BYTES_MAX } from '../../../../src/dynamo/admission/growing-edits.ts';
 import { StringRead } from '../../../../src/redis/routing/string-read.ts';
 import type { Value } from '../../../cluster/redis-client.ts';
 import { repeat } from '../../../scenarios/test-order-scenario.ts';

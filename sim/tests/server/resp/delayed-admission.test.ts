@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../../../../src/base/errors.ts';
-import type { Admission } from '../../../../src/dynamo/replication/load/admission.ts';
+import type { Admission } from '../../../../src/dynamo/admission/admission.ts';
 import { ReplyError } from '../../../cluster/redis-client.ts';
 import { repeat } from '../../../scenarios/test-order-scenario.ts';
 import { QueueScenario } from '../../../scenarios/test-queue-scenario.ts';

@@ -44,7 +44,7 @@ const FULL_BUFFER_BYTES = 512 * 1024;
  * Connecting takes less than 1 ms on loopback and in a data center; a lost first SYN is repeated
  * after 1 s.
  */
-const CONNECT_TIMEOUT_MS = 2000;
+export const CONNECT_TIMEOUT_MS = 2000;
 
 export const KEEP_ALIVE_MS = 5000;
 
@@ -105,6 +105,11 @@ export class OutgoingConnection {
     }
     this.connect();
     this.#flush();
+  }
+
+  /** Opens the connection, unless it is open or its back-off lasts. */
+  prepare(): void {
+    if (this.#socket === undefined && performance.now() >= this.#mayDialAtMs) this.connect();
   }
 
   connect(): void {
@@ -280,7 +285,8 @@ export class OutgoingConnection {
 
   /** Calls onLost once for all losses in the current event-loop tick. */
   #reportLoss(): void {
-    if (this.#isLossScheduled || this.#options.channel === 'probe') return;
+    const { channel } = this.#options;
+    if (this.#isLossScheduled || channel === 'probe' || channel === 'revocation') return;
     this.#isLossScheduled = true;
     setImmediate(() => {
       this.#isLossScheduled = false;

@@ -314,3 +314,20 @@ test('a caller that trickles its preamble is closed at the deadline', async (t) 
   deepEqual(reasons, ['it did not identify itself as a node in 5000 ms']);
   socket.destroy();
 });
+
+test('a connection can be opened without a frame, and its end is reported to the acceptor', () =>
+  withClock(async (clock) => {
+    const hangUps: Address[] = [];
+    const onHangUp = (peer: Address) => void hangUps.push(peer);
+    const { promise: connected, resolve } = Promise.withResolvers<void>();
+    const log = { ...silentLog, info: (event: string) => event === 'peer-connected' && resolve() };
+    const receiver = Object.assign(new Listener(), { onHangUp });
+    const holder = await tcpNetwork({ log: silentLog }).open(LOOPBACK, receiver);
+    const grantor = await tcpNetwork({ log }).open(LOOPBACK, new Listener());
+    grantor.connect(holder.address, 'revocation');
+    await connected;
+    deepEqual(hangUps, []);
+    await grantor.close();
+    await eventually(clock, () => hangUps.length > 0).finally(() => holder.close());
+    deepEqual(hangUps, [grantor.address]);
+  }));

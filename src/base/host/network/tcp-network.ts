@@ -119,6 +119,7 @@ class TcpEndpoint implements Endpoint {
     data: new Map(),
     gossip: new Map(),
     probe: new Map(),
+    revocation: new Map(),
   };
   #closed: Promise<void> | undefined;
 
@@ -143,6 +144,11 @@ class TcpEndpoint implements Endpoint {
     if (this.#closed !== undefined) return;
     const connection = this.#outgoing[channel].get(to) ?? this.#connectionTo(to, channel);
     connection.send(frame);
+  }
+
+  connect(to: Address, channel: Channel): void {
+    if (this.#closed !== undefined) return;
+    (this.#outgoing[channel].get(to) ?? this.#connectionTo(to, channel)).prepare();
   }
 
   reconnect(peer: Address, channel: Channel, forMs: number): boolean {
@@ -224,8 +230,18 @@ class TcpEndpoint implements Endpoint {
     const deadline = setTimeout(() => {
       refuse(`it did not identify itself as a node in ${PREAMBLE_TIMEOUT_MS} ms`);
     }, PREAMBLE_TIMEOUT_MS).unref();
-    socket.on('error', (error) => this.#log.info('connection-broke', { from, why: error.message }));
-    socket.on('close', () => {
+    // The event 'close' comes only after the end of the tick.
+    const hangUp = () => {
+      if (incoming.sender !== undefined && this.#closed === undefined)
+        this.#receiver.onHangUp?.(incoming.sender.address);
+    };
+    socket.on('end', hangUp);
+    socket.on('error', (error) => {
+      this.#log.info('connection-broke', { from, why: error.message });
+      hangUp();
+    });
+    socket.on('close', (hadError) => {
+      if (!hadError && !socket.readableEnded) hangUp();
       clearTimeout(deadline);
       this.#incoming.delete(socket);
       this.#unidentified.delete(socket);

@@ -4,15 +4,15 @@
 // grown, which splits it, so that random subranges are a fair sample of the keys.
 
 import { hasExpired } from '../../../base/expiry.ts';
-import type { SlotAt } from '../../../dynamo/protocol/addressing.ts';
-import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
-import type { ReplicaContext } from '../../../dynamo/replication/replica/replica-context.ts';
 import {
   replaceSubranges,
   type Subrange,
   subrangeLimits,
   subrangeOf,
-} from '../../../dynamo/replication/replica/slot-subranges.ts';
+} from '../../../dynamo/local-data/slot-subranges.ts';
+import type { SlotAt } from '../../../dynamo/protocol/addressing.ts';
+import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
+import type { ReplicaContext } from '../../../dynamo/replication/replica/replica-context.ts';
 import { hashKey } from './access-table.ts';
 import { KeyMetadata } from './key-lists.ts';
 import { describeStored, type KeyVisitor, SCAN_WORK, workOf } from './key-sizes.ts';

@@ -377,7 +377,7 @@ export class LimitedKeys {
     });
     const confirmed = evictions.map(async (eviction) => {
       const { victim, minted } = await eviction;
-      if (minted === undefined || !(await evictor.replicate(victim, minted))) return;
+      if (minted === undefined || !(await minted.replicate())) return;
       this.evictedKeys += 1;
       const rank = rankOf(decodeObject(minted.object), 'write');
       this.#dependencies.onEvicted(victim.keyspace, victim.key, rank);

@@ -27,14 +27,19 @@ import type { SettingRegisters } from '../../../dynamo/protocol/setting-register
 import { NO_SIZE_LIMIT, type SizeLimit } from '../../../dynamo/protocol/size-limit.ts';
 import type { Coordinator } from '../../../dynamo/replication/coordinator/coordinator.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { SizeListener } from '../../../dynamo/replication/replica/copy-writer.ts';
+import type { SizeListener } from '../../../dynamo/replication/replica/copy-observers.ts';
 import { slotOfBytes } from '../../../dynamo/ring/slot.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
 import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.ts';
 import { KeyEvictor } from './evict-key.ts';
 import { KeyMetadata, type ListBudget } from './key-lists.ts';
 import { describeObject, describePlain } from './key-sizes.ts';
-import { isLimitSetting, readLimit } from './limit-settings.ts';
+import {
+  fromLimitRegister,
+  isLimitSetting,
+  listLimitRegisters,
+  readLimit,
+} from './limit-settings.ts';
 import { LimitedKeys, type LimitedKeysDependencies } from './limited-keys.ts';
 import { LEDGER_BYTES } from './slot-ledger.ts';
 import { UsageExchange } from './usage-exchange.ts';
@@ -85,7 +90,7 @@ export interface Limits {
 }
 
 export interface SizeLimitsOptions {
-  readonly coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>;
+  readonly coordinator: Pick<Coordinator, 'evict'>;
   readonly settings: SettingRegisters;
   /** The shared limit, unless the settings override it. */
   readonly configured: SizeLimit | undefined;
@@ -140,7 +145,11 @@ export class SizeLimits implements Limits, SizeListener {
     this.#budget = { usedBytes: 0, bytesMax: context.engine.memory.indexBytesMax / 2 };
     this.#exchange = new UsageExchange(context, {
       beginPoll: () => this.#beginPoll(),
-      onReply: (reply) => this.#recordAccesses(reply),
+      onReply: (reply) => {
+        // A node that has missed a change of the limit learns of it in the poll before it evicts.
+        settings.merge(reply.registers.map(fromLimitRegister));
+        this.#recordAccesses(reply);
+      },
     });
     this.#dependencies = {
       context,
@@ -310,6 +319,7 @@ export class SizeLimits implements Limits, SizeListener {
     this.#update();
     return {
       kind: 'usage',
+      registers: listLimitRegisters(this.#settings),
       accesses: this.#exchange.takeAccesses(view.memberNumbered(sender)),
       usages: this.#all.filter(({ limit }) => limit.bytes > 0).map((keys) => keys.report()),
       probed: request.probe ? this.#table?.lookUp(request.probe, clock.monotonicMs()) : undefined,
@@ -396,7 +406,7 @@ export class SizeLimits implements Limits, SizeListener {
 
   /**
    * Whether this node may evict. Right after a start it may not, because it would consider itself
-   * the leader of all its slots, and its limit may be outdated.
+   * the leader of all its slots. After a start or a pause, its limit may also be outdated.
    */
   #mayEvict(): boolean {
     const { view } = this.#context;

@@ -15,7 +15,7 @@ export interface ExchangeListener {
    * the poll ends.
    */
   beginPoll(): (usages: readonly Usage[]) => void;
-  /** Merges the accesses of a response. */
+  /** Merges the accesses and the settings of a response. */
   onReply(reply: UsageReply): void;
 }
 
@@ -30,6 +30,8 @@ const ACTIVE_MS_PER_MEMBER = 8;
 const ACTIVE_FOR_MS = 500;
 /** If a member takes longer than this to respond, the poll continues with its previous report. */
 const RESPONSE_TIMEOUT_MS = 500;
+/** A response counts for this long, which covers the next idle poll and its repetition. */
+const INFORMED_MS = 2 * (IDLE_INTERVAL_MS + RESPONSE_TIMEOUT_MS);
 /**
  * Size limit of the accesses queued for one member (65,536 accesses). Further accesses are dropped.
  */
@@ -37,12 +39,12 @@ const OUTBOX_BYTES_MAX = 256 * 1024;
 const NO_ACCESSES = Buffer.alloc(0);
 
 export class UsageExchange {
-  /** Whether another node has responded since this node started. */
-  isInformed = false;
   readonly #context: ReplicationContext;
   readonly #listener: ExchangeListener;
   readonly #outboxes: (ByteWriter | undefined)[] = [];
   readonly #reports = new Map<MemberIndex, readonly Usage[]>();
+  /** The monotonic time of the latest request that got a response. */
+  #informedMs = Number.NEGATIVE_INFINITY;
   #isRunning = false;
   /** Resolves when the next poll that has not yet begun has ended. */
   #next: PromiseWithResolvers<void> | undefined;
@@ -54,6 +56,11 @@ export class UsageExchange {
   constructor(context: ReplicationContext, listener: ExchangeListener) {
     this.#context = context;
     this.#listener = listener;
+  }
+
+  /** Whether another node has responded lately, so that this node knows the current limit. */
+  get isInformed(): boolean {
+    return this.#context.clock.monotonicMs() - this.#informedMs < INFORMED_MS;
   }
 
   close(): void {
@@ -98,7 +105,8 @@ export class UsageExchange {
    * UsageRequest.probe.
    */
   async exchangeWith(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
-    const { peers } = this.#context;
+    const { clock, peers } = this.#context;
+    const sentMs = clock.monotonicMs();
     const accesses = this.takeAccesses(member);
     const request = { kind: 'exchange-usage', accesses, probe } as const;
     return await new Promise((resolve) => {
@@ -110,7 +118,7 @@ export class UsageExchange {
           // Merge immediately, because the accesses are a view of the frame buffer.
           this.#listener.onReply(response);
           this.#reports.set(member, response.usages);
-          this.isInformed = true;
+          this.#informedMs = Math.max(this.#informedMs, sentMs);
           resolve(response);
         },
       });

@@ -22,20 +22,21 @@
 // has neither led a term above the fence nor made a derived write of its own.
 
 import { sleep } from '../../../base/host/host.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { decodeObject, encodeObject } from '../../../dynamo/causality/object-format.ts';
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
+import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import {
   contextUpTo,
   lastPositionOf,
   positionIn,
   termOf,
 } from '../../../dynamo/causality/position.ts';
-import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import {
   EMPTY_VECTOR,
   mergeVectors,
   type VersionVector,
 } from '../../../dynamo/causality/version-vector.ts';
+import { raisedWatermark } from '../../../dynamo/objects/watermark-rules.ts';
 import type { MemberIndex, SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import type {
   BeginFlushRequest,
@@ -44,12 +45,9 @@ import type {
   Reply,
   Request,
 } from '../../../dynamo/protocol/messages/messages.ts';
+import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { putOf } from '../../../dynamo/replication/replica/copy-writer.ts';
-import { raisedWatermark } from '../../../dynamo/replication/replica/purge-watermarks.ts';
 import type { SlotRecord } from '../../../dynamo/replication/replica/written-slots.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
-import type { Put } from '../../../parts/storage/engine-key.ts';
 
 const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** The keys that survive the drop of a large slot are written again in one batch of this size. */
@@ -116,12 +114,10 @@ export class FlushMember {
       if (begun !== undefined) replica.writtenSlots.end(begun.record);
       begun = {
         token: 1 + (random.u32() % TOKEN_COUNT),
-        record: replica.writtenSlots.begin(keyspace),
+        record: replica.beginFlush(keyspace),
         overdueMs: clock.monotonicMs() + OVERDUE_FACTOR * requestMs,
       };
       this.#startedFlushes.set(keyspace, begun);
-      // The members drop their slots at different moments, so no single copy is reliable.
-      replica.leases.endAllIn(keyspace);
     }
     if (begun === undefined || (token !== 0 && token !== begun.token)) return refused(NOT_BEGUN);
     return { kind: 'position', token: begun.token, last: actor.skipAhead() };
@@ -144,9 +140,10 @@ export class FlushMember {
       // Later tables are merged with the new watermark.
       await replica.writtenSlots.whenNoTableIsAdded(keyspace);
       const touched = replica.writtenSlots.slotsOf(begun.record);
-      const sequence = this.#dropAllBut(touched, keyspace);
+      const untouched = SlotSet.ALL.without(SlotSet.of(touched));
+      const dropped = untouched.size > 0 && replica.slots.drop(keyspace, untouched, 'flush');
       for (const slot of touched) await this.#flushSlot(begun.record, slot);
-      await engine.whenDurable(sequence);
+      if (dropped) await engine.whenDurable(dropped.sequence);
       const hasLed = log.lastTermLed(keyspace) > termOf(positionIn(watermark));
       if (hasLed || begun.record.hasDerivedWrite) return refused(OVERTAKEN);
       return { kind: 'flushed' };
@@ -155,26 +152,6 @@ export class FlushMember {
       this.#endedMs.set(keyspace, this.#context.clock.monotonicMs());
       replica.writtenSlots.end(begun.record);
     }
-  }
-
-  /** Drops the slots in as few ranges as possible. Returns the sequence number of the last drop. */
-  #dropAllBut(touched: ReadonlySet<Slot>, keyspace: KeyspaceNumber): number {
-    const { dead, engine, expiring, replica } = this.#context;
-    let sequence = 0;
-    let from = 0;
-    for (const end of [...touched, SLOT_COUNT].sort((a, b) => a - b)) {
-      if (from < end) {
-        const slotRange = { keyspace, fromSlot: from as Slot, toSlot: (end - 1) as Slot };
-        sequence = engine.drop(slotRange).sequence;
-      }
-      from = end + 1;
-    }
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (!touched.has(slot)) dead.clear({ keyspace, slot });
-    }
-    expiring.recount(keyspace);
-    replica.observers.onChange?.(undefined);
-    return sequence;
   }
 
   /** Removes the earlier writes from a slot that may have later writes. */
@@ -199,14 +176,14 @@ export class FlushMember {
    * undefined and drops nothing if they are too many or too large.
    */
   async #dropUnwrittenKeys(record: SlotRecord, slot: Slot): Promise<Buffer[] | undefined> {
-    const { digestSeed, engine, expiring, replica } = this.#context;
+    const { engine, replica } = this.#context;
     const { keyspace } = record;
     for (let attempt = 0; attempt < LOADS_MAX; attempt++) {
       // No write may happen between this line and the replacement, so nothing there is awaited.
       const keys = replica.writtenSlots.keysOf(record, slot);
       if (keys === undefined) return undefined;
       const loads: Promise<unknown>[] = [];
-      const puts: Put[] = [];
+      const kept = [];
       let bytes = 0;
       for (const key of keys) {
         const at = { keyspace, slot, key };
@@ -217,18 +194,13 @@ export class FlushMember {
         const encoded = stored.value;
         bytes += key.length + encoded.length;
         if (bytes > KEPT_BYTES_MAX) return undefined;
-        puts.push(
-          putOf(digestSeed, at, { before: EMPTY_OBJECT, after: decodeObject(encoded), encoded }),
-        );
+        kept.push({ key, encoded });
       }
       if (loads.length > 0) {
         await Promise.all(loads);
         continue;
       }
-      const { durable } = engine.replace({ keyspace, fromSlot: slot, toSlot: slot }, puts);
-      expiring.recount(keyspace);
-      replica.observers.onChange?.(undefined);
-      await durable;
+      await replica.slots.flushAllBut({ keyspace, slot }, kept).durable;
       return keys;
     }
     return undefined;
@@ -240,7 +212,8 @@ export class FlushMember {
     const keyspace = view.keyspace(at.keyspace);
     const absent = encodeObject(replica.objectOf(at, undefined));
     const erasing = keys.map(async (key) => {
-      await replica.whenKept(keyspace, await replica.merge(keyspace, { ...at, key }, absent));
+      const merged = await replica.merge(keyspace, { ...at, key }, absent, { source: 'flush' });
+      await replica.whenVisible(keyspace, merged);
     });
     await Promise.all(erasing);
   }

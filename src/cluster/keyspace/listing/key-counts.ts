@@ -1,37 +1,74 @@
 // Counts the keys of a keyspace for DBSIZE and INFO. The engine keeps a count for each slot, so no
-// key is read.
+// key is read, except for the keys of open intents.
 
+import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { SlotSet } from '../../../base/slot-set.ts';
+import { readVersion } from '../../../dynamo/causality/object-format.ts';
+import { hasLiveSibling } from '../../../dynamo/causality/siblings.ts';
+import { countLocalKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
+import type { ExpiryStats } from '../../../dynamo/protocol/expiry.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
+import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { ExpiryStats } from '../../../dynamo/replication/replica/expiry/expiring-keys.ts';
-import { countLocalKeys } from '../../../dynamo/replication/replica/local-keys.ts';
 
-/** Counts the live keys, each slot on its first live primary. Throws NO_ANSWER. */
+/** A count reads this many keys of intents, and waits for the intents of all further keys. */
+const EXAMINED_KEYS_MAX = 1_000;
+
+interface CountedSlots {
+  readonly keyspace: KeyspaceNumber;
+  readonly slots: SlotSet;
+  /** The node that has asked for the count, unless it is this node. */
+  readonly sender?: MemberIndex | undefined;
+}
+
+/**
+ * Waits for the logged writes that may be acknowledged and may change the count. An intent does so
+ * only if it creates or deletes a key. Rejects like KeyMarks.whenApplied().
+ */
+export async function whenCountable(
+  { engine, replica: { marks }, view }: ReplicationContext,
+  { keyspace, sender, slots }: CountedSlots,
+): Promise<void> {
+  const isLive = (object: Buffer | undefined) => {
+    return (
+      object !== undefined && hasLiveSibling(readVersion(new ByteReader(object)), view.wallMs())
+    );
+  };
+  const unapplied = await marks.listUnappliedKeys(keyspace, { sender });
+  for (const [index, at] of unapplied.filter(({ slot }) => slots.has(slot)).entries()) {
+    const intended = marks.findIntended(at);
+    if (intended === undefined) continue;
+    const keepsCount =
+      index < EXAMINED_KEYS_MAX && isLive(intended) === isLive((await engine.get(at))?.value);
+    if (!keepsCount) await marks.whenApplied(at, { sender });
+  }
+}
+
+/**
+ * Counts the live keys, each slot on its first live primary. Throws NO_ANSWER and
+ * UNDECIDED_TRANSACTION.
+ */
 export async function countKeys(
   context: ReplicationContext,
   keyspace: KeyspaceNumber,
 ): Promise<number> {
   const { view } = context;
-  await context.replica.marks.whenAllApplied(keyspace);
-  let total = 0;
-  const pending: Promise<PeerResponse>[] = [];
-  for (const [primary, slots] of slotsByFirstPrimary(context, keyspace)) {
-    if (primary === view.self) total += countLocalKeys(context, keyspace, slots);
-    else {
-      const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
-      pending.push(callPeer(context.peers, primary, request, context.requestMs));
+  const counting = Array.from(slotsByFirstPrimary(context, keyspace), async ([primary, slots]) => {
+    if (primary === view.self) {
+      await whenCountable(context, { keyspace, slots });
+      return countLocalKeys(context, keyspace, slots);
     }
-  }
-  for (const response of await Promise.all(pending)) {
-    if (response.kind !== 'count') throw countError('a node that seems alive did not respond');
-    total += response.count;
-  }
-  return total;
+    const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
+    const response = await callPeer(context.peers, primary, request, context.requestMs);
+    if (response.kind === 'count') return response.count;
+    if (reportsUndecided(response)) throw UNDECIDED_TRANSACTION;
+    throw countError('a node that seems alive did not respond');
+  });
+  return (await Promise.all(counting)).reduce((sum, count) => sum + count, 0);
 }
 
 /**

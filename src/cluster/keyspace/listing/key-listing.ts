@@ -13,14 +13,17 @@ import type { Clock } from '../../../base/host/host.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { hasLiveSibling, mergeObjects } from '../../../dynamo/causality/siblings.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { type ClusterView, callPeer, localFirst } from '../../../dynamo/protocol/cluster-view.ts';
+import { type ClusterView, localFirst } from '../../../dynamo/protocol/cluster-view.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type {
   ScanKeysRequest,
   ScannedKeys,
 } from '../../../dynamo/protocol/messages/listing-messages.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import {
   countsTowardClause,
+  isMetBy,
+  listSubstitutes,
   mayCountRebuilding,
   type QuorumRequirement,
   requirementOf,
@@ -198,9 +201,13 @@ async function collectListings(
   };
   const inOrder = localFirst(view, primaries);
   const isCounted = (member: MemberIndex) => held.get(member)?.isRebuilding === undefined;
-  for (const clause of need) {
+  const clauses = [...need];
+  for (const clause of clauses) {
+    const substitutes = listSubstitutes(clause);
     const eligible = inOrder.filter((member) => countsTowardClause(clause, view, member));
-    const waiting = eligible.filter((member) => member !== view.self && view.isAlive(member));
+    const waiting = eligible.filter((member) => {
+      return member !== view.self && !held.has(member) && view.isAlive(member);
+    });
     const got = () => eligible.filter((member) => held.has(member) && isCounted(member)).length;
     const calls = new Map<MemberIndex, Promise<void>>();
     const track = (member: MemberIndex, call: Promise<void>) => {
@@ -211,11 +218,11 @@ async function collectListings(
       calls.set(member, tracked);
     };
     const countTimely = () => [...calls.keys()].filter((member) => !late.has(member)).length;
-    if (eligible.includes(view.self)) track(view.self, askSelf());
+    if (eligible.includes(view.self) && !held.has(view.self)) track(view.self, askSelf());
     while (got() < clause.needed) {
       while (waiting.length > 0 && got() + countTimely() < clause.needed) {
         const member = waiting.shift() as MemberIndex;
-        track(member, askPeer(member, waiting.length > 0));
+        track(member, askPeer(member, waiting.length > 0 || substitutes !== undefined));
       }
       if (calls.size === 0) break;
       const response = Promise.race(calls.values());
@@ -230,6 +237,10 @@ async function collectListings(
     // quorum/quorum-reader.ts.
     const haveAllResponded = eligible.every((member) => held.has(member));
     if (haveAllResponded || mayCountRebuilding(rebuilding, keyspace)) continue;
+    if (substitutes !== undefined && got() === clause.needed - 1) {
+      clauses.push(...substitutes);
+      continue;
+    }
     const noResponse = { kind: 'no-answer', ...clause, got: got() } as const;
     if (isUndecided) return { ...noResponse, isUndecided };
     return rebuilding > 0 ? { ...noResponse, isRebuilding: true } : noResponse;
@@ -268,11 +279,8 @@ async function replaceStaleListing(
   const quorums = [original];
   for (const omitted of held.keys()) {
     const rest = all.filter(([member, { isRebuilding }]) => member !== omitted && !isRebuilding);
-    const isQuorum = need.every((clause) => {
-      const counted = rest.filter(([member]) => countsTowardClause(clause, view, member));
-      return counted.length >= clause.needed;
-    });
-    if (isQuorum) quorums.push(rest.map(([, listing]) => listing));
+    const members = rest.map(([member]) => member);
+    if (isMetBy(need, members, view)) quorums.push(rest.map(([, listing]) => listing));
   }
   const bounds = { from: request.from, next: commonEnd(all.map(([, listing]) => listing)) };
   const counts = quorums.map((each) => countDisputed(versionsByKey(each, bounds), view.wallMs()));

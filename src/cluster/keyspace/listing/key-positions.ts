@@ -2,8 +2,8 @@
 // protocol/request.ts defines which keys a position has passed.
 
 import type { Slot } from '../../../base/ids.ts';
+import { keyBefore } from '../../../dynamo/local-data/client-keys.ts';
 import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
-import { keyBefore } from '../../../dynamo/replication/replica/client-keys.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 
 export function startOfSlot(slot: number): KeyPosition {

@@ -9,15 +9,13 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts
 import type { SlotSet } from '../../../base/slot-set.ts';
 import { readVersion } from '../../../dynamo/causality/object-format.ts';
 import { hasLiveSibling } from '../../../dynamo/causality/siblings.ts';
+import { countLocalKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
 import type { Request } from '../../../dynamo/protocol/messages/messages.ts';
 import { keyAfterPages, keyBeforePages } from '../../../dynamo/protocol/page-keys.ts';
-import { keyBefore } from '../../../dynamo/replication/replica/client-keys.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
-import { estimateEntries } from '../../../dynamo/replication/replica/live-index/live-spans.ts';
-import { countLocalKeys } from '../../../dynamo/replication/replica/local-keys.ts';
+import { scanRandomSpan } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
 import { KeySpan, type SampledKey, StoredSpan } from '../../../parts/storage/engine.ts';
 
 /** Several runs even out the difference between blocks with few and with many keys. */
@@ -26,7 +24,6 @@ const RUNS_PER_SAMPLE = 16;
 const LOOKUPS_PER_SAMPLE = 64;
 const SAMPLES_PER_SLOT = 16;
 const SLOTS_MAX = 4;
-const SPAN_LIMITS = { bytesMax: 1024 * 1024, isPrefixEnough: true };
 
 /** Returns a random key of the slots, or undefined if sampling finds no live key. */
 export async function pickKey(
@@ -122,20 +119,12 @@ function estimateLiveKeys(
 }
 
 /** Picks a key with the live index, where a sample of the slot would consist of dead keys. */
-async function pickInSpans(
-  context: ReplicationContext,
-  { keyspace, slot }: SlotAt,
-): Promise<Buffer | undefined> {
-  const { liveIndex, random, view } = context;
+async function pickInSpans(context: ReplicationContext, at: SlotAt): Promise<Buffer | undefined> {
+  const { random, view } = context;
   for (let samples = 0; samples < SAMPLES_PER_SLOT; samples++) {
-    const span = liveIndex.spansOf(keyspace, slot)?.list.findAtShare(random.u32() / 2 ** 32);
-    if (span === undefined || span.entryCount === 0) break;
-    const after = keyBefore(Buffer.from(span.first, 'latin1'));
-    const { entries } = await scanLiveKeys(
-      context,
-      { keyspace, fromSlot: slot, toSlot: slot, after },
-      { ...SPAN_LIMITS, entriesMax: Math.min(estimateEntries(span), 2 * span.entryCount) },
-    );
+    const scanning = scanRandomSpan(context, at);
+    if (scanning === undefined) break;
+    const { entries } = await scanning;
     const live = entries.filter(({ value }) => hasLiveValue(value, view.wallMs()));
     if (live.length > 0) return live[random.u32() % live.length]?.key;
   }

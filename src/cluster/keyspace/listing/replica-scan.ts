@@ -13,6 +13,7 @@ import type { Slot } from '../../../base/ids.ts';
 import { decodeObject, readVersion } from '../../../dynamo/causality/object-format.ts';
 import { hasLiveSibling, type ObjectVersion } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
+import { keyBefore } from '../../../dynamo/local-data/client-keys.ts';
 import type {
   ScanKeysRequest,
   ScannedKey,
@@ -20,7 +21,6 @@ import type {
 } from '../../../dynamo/protocol/messages/listing-messages.ts';
 import { keyAfterPages } from '../../../dynamo/protocol/page-keys.ts';
 import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
-import { keyBefore } from '../../../dynamo/replication/replica/client-keys.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
@@ -53,6 +53,7 @@ export async function scanReplica(
   context: ReplicationContext,
   request: ScanKeysRequest,
 ): Promise<ScannedKeys> {
+  const hasDroppedMarks = context.replica.marks.isAnyDropped(request.keyspace);
   const scan = new ReplicaScan(context, request);
   const next = await scan.run();
   const reply = {
@@ -62,7 +63,8 @@ export async function scanReplica(
     next,
   } as const;
   const listed = { fromSlot: request.from.slot, toSlot: next?.slot ?? request.toSlot };
-  const isRebuilding = context.rebuild.slotsIn(request.keyspace).within(listed).size > 0;
+  const isRebuilding =
+    hasDroppedMarks || context.rebuild.slotsIn(request.keyspace).within(listed).size > 0;
   return isRebuilding ? { ...reply, isRebuilding } : reply;
 }
 

@@ -10,11 +10,11 @@
 
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
 import type {
   CursorReply,
   CursorRequest,
 } from '../../../dynamo/protocol/messages/listing-messages.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { CURSOR_FORMAT, decodeCursor, encodeCursor } from './cursor-numbers.ts';

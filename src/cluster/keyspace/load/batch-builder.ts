@@ -10,6 +10,7 @@ import type { Slot } from '../../../base/ids.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { checkObjectGrowth, defaultExpiry } from '../../../dynamo/objects/change.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import {
@@ -18,7 +19,6 @@ import {
   readChunk,
 } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { ANCHOR, isPageSpan, pageKey } from '../../../dynamo/protocol/page-keys.ts';
-import { checkObjectGrowth, defaultExpiry } from '../../../dynamo/replication/replica/change.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { idOfLoadedChunk } from '../../../log/leader/maintenance/chunks.ts';
 import { encodeAnchor } from '../../../log/leader/pages/anchor.ts';

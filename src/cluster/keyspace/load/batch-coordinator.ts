@@ -183,7 +183,7 @@ export class BatchCoordinator {
     const { link } = this.#dependencies;
     const parcel = link.drawId();
     this.#parcels.push(parcel);
-    await this.#step((member) => link.sendParcel(member, parcel, asBuffer(bytes)));
+    await this.#step(link.spreadParcel(this.#members, parcel, asBuffer(bytes)));
     return { keyspace: this.#batch.keyspace, parcel, outline };
   }
 

@@ -1,6 +1,7 @@
 // Carries the steps of a load between nodes. The bytes for a step travel ahead of it as a parcel,
 // in pieces that are small enough not to delay the requests of clients. A node calls itself
-// directly. Parcels are in memory only (parcel-memory.ts), and their total size is limited.
+// directly. Parcels are in memory only (parcel-memory.ts), and their total size is limited. A
+// piece crosses the link to another data center once, and a member there passes it on.
 //
 // A step takes as long as the budget of a busy node makes it take. So its node responds that it is
 // pending, and the caller asks again.
@@ -13,7 +14,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { BOOLEAN, json, REMAINING_BYTES } from '../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../../dynamo/protocol/calls/peer-call.ts';
-import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
+import { byDataCenter, type ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import { record, U32, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { ParcelMemory } from './parcel-memory.ts';
@@ -70,7 +71,11 @@ export interface PeerCalls {
   ): void;
   broadcast<Response>(
     request: PeerRequest<Response>,
-    options: { readonly budgetMs: number; readonly nodes: readonly number[] },
+    options: {
+      readonly budgetMs: number;
+      readonly nodes: readonly number[];
+      readonly isRelayed?: boolean;
+    },
   ): Promise<readonly Response[]> | undefined;
 }
 
@@ -161,18 +166,70 @@ export class LoadLink {
    * rejection, late pieces may be read from reused memory, so the member must not use the parcel.
    */
   async sendParcel(member: MemberIndex, parcel: number, bytes: Buffer): Promise<void> {
-    const { budget, view } = this.#context;
+    const { view } = this.#context;
     if (member === view.self) {
       this.#parcels.set(parcel, { bytes: this.#memory.share(bytes), missing: new Set() });
       return;
     }
+    await this.#forEachPiece(parcel, bytes, (request) => this.#sendPiece(member, request));
+  }
+
+  /** Returns a function that is like sendParcel(), and must be called for each of the members. */
+  spreadParcel(
+    members: readonly MemberIndex[],
+    parcel: number,
+    bytes: Buffer,
+  ): (member: MemberIndex) => Promise<void> {
+    const [, ...far] = byDataCenter(this.#context.view, members);
+    const relays = far.map((group) => ({ group, failing: this.#relay(group, parcel, bytes) }));
+    return async (member) => {
+      const relay = relays.find(({ group }) => group.includes(member));
+      if (relay === undefined) return await this.sendParcel(member, parcel, bytes);
+      const failure = (await relay.failing).get(member);
+      if (failure !== undefined) throw failure;
+    };
+  }
+
+  /** Sends a parcel to members of one data center. Resolves with the errors of those that fail. */
+  async #relay(members: readonly MemberIndex[], parcel: number, bytes: Buffer) {
+    const { requestMs, view } = this.#context;
+    const failures = new Map<MemberIndex, KvorumError>();
+    await this.#forEachPiece(parcel, bytes, async (request) => {
+      const receivers = members.filter((member) => !failures.has(member));
+      const nodes = receivers.map((member) => view.nodeNumber(member));
+      const options = { budgetMs: TIMEOUT_FACTOR * requestMs, nodes, isRelayed: true };
+      const responses = (await this.#calls.broadcast(request, options)) ?? [];
+      if (responses.length === receivers.length && !responses.includes(false)) return;
+      // Direct requests tell a lost relay from a member that has failed.
+      const repeats = receivers.map(async (member) => {
+        try {
+          await this.#sendPiece(member, request);
+        } catch (error) {
+          if (!(error instanceof KvorumError)) throw error;
+          failures.set(member, error);
+        }
+      });
+      await Promise.all(repeats);
+    });
+    return failures;
+  }
+
+  async #forEachPiece(
+    parcel: number,
+    bytes: Buffer,
+    send: (request: PeerRequest<boolean>) => Promise<void>,
+  ): Promise<void> {
     const totalBytes = bytes.length;
     await fanOut(listOffsets(totalBytes), PIECES_IN_FLIGHT, async (offset) => {
-      await budget.turn('backup');
+      await this.#context.budget.turn('backup');
       const piece = bytes.subarray(offset, offset + PIECE_BYTES);
-      const request = LOAD_PIECE.encode({ parcel, totalBytes, offset, bytes: piece });
-      if (!(await this.#call(member, request))) throw tooManyBatches(view.nameOf(member));
+      await send(LOAD_PIECE.encode({ parcel, totalBytes, offset, bytes: piece }));
     });
+  }
+
+  async #sendPiece(member: MemberIndex, request: PeerRequest<boolean>): Promise<void> {
+    const hasRoom = await this.#call(member, request);
+    if (!hasRoom) throw tooManyBatches(this.#context.view.nameOf(member));
   }
 
   /** A member that misses this request drops the parcel when its lease ends. */

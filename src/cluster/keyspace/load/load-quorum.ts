@@ -10,6 +10,7 @@ import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import {
   countsTowardClause,
   defaultRequirement,
+  isMetBy,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
 
 export interface KeyspaceSpan extends SlotSpan {
@@ -47,10 +48,9 @@ export function findMissingCopies(
       checked.add(primaries);
       const configured = defaultRequirement(keyspace, 'W', home) ?? [];
       for (const clause of [{ needed: majority(primaries.length) }, ...configured]) {
-        const got = primaries.filter((member) => {
-          return members.includes(member) && countsTowardClause(clause, view, member);
-        }).length;
-        if (got >= clause.needed) continue;
+        const reachable = primaries.filter((member) => members.includes(member));
+        if (isMetBy([clause], reachable, view)) continue;
+        const got = reachable.filter((member) => countsTowardClause(clause, view, member)).length;
         const why = `${got} of the ${clause.needed} primaries that a table needs are reachable`;
         const fix = 'Start the missing nodes, and run the command again.';
         return new KvorumError('NOT_ENOUGH_REPLICAS', why, fix);

@@ -97,7 +97,7 @@ export class LoadReplica {
   }
 
   async #store(request: StoreRequest, records: Buffer): Promise<number[]> {
-    const { clock, engine, transferRoom, view } = this.#context;
+    const { clock, engine, replica, transferRoom, view } = this.#context;
     const range = rangeOfRecords(request.keyspace, request.outline);
     if (!transferRoom.claim({ keyspace: range.keyspace, slot: range.fromSlot }, records.length)) {
       const why = `${view.nameOf(view.self)} needs its remaining disk space for clients`;
@@ -108,8 +108,9 @@ export class LoadReplica {
       for (let pauseMs = RETRY_MS.first; this.#isWanted(request, range); pauseMs *= 2) {
         if (await this.#addTable(request, { records, range, overtaken })) {
           // The keys that this node had are merged by ordinary writes.
-          await engine.whenDurable(engine.lastSequence());
-          await this.#context.replica.leases.whenRevoked();
+          const sequence = engine.lastSequence();
+          await engine.whenDurable(sequence);
+          await replica.whenVisible(view.keyspace(range.keyspace), { sequence });
           return findIndexes(records, overtaken);
         }
         await sleep(clock, Math.min(pauseMs, RETRY_MS.last));
@@ -126,7 +127,7 @@ export class LoadReplica {
     request: StoreRequest,
     { overtaken, range, records }: { records: Buffer; range: TransferRange; overtaken: KeyAt[] },
   ): Promise<boolean> {
-    const { digestSeed, engine, log, replica, view } = this.#context;
+    const { digestSeed, engine, log, view } = this.#context;
     const { arePages, outline, stamp } = request;
     const keyspace = view.keyspace(range.keyspace);
     const watermarks = listWatermarks(this.#context, range);
@@ -146,6 +147,7 @@ export class LoadReplica {
       if (contents === undefined) return true;
       const ingestion = new TableIngestion(this.#context, {
         table,
+        source: arePages ? 'loaded-pages' : 'load',
         range,
         contents,
         watermarks,
@@ -155,8 +157,6 @@ export class LoadReplica {
         },
       });
       if (!(await ingestion.run())) return false;
-      // The transfer of a slot changes no key, but a load does, and it cannot name them all.
-      if (!arePages) replica.observers.onChange?.(undefined);
       const { fromSlot, toSlot } = range;
       log.info('table loaded', { fromSlot, toSlot, [arePages ? 'pages' : 'keys']: outline.count });
       return true;

@@ -12,7 +12,7 @@ import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../
 import { formatRelease, LOAD_RELEASE } from '../../../base/release.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
 import { fromMillis, type HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
-import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { MemberIndex, SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import { localFirst } from '../../../dynamo/protocol/cluster-view.ts';
 import { refuseDropped } from '../../../dynamo/protocol/keyspace.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
@@ -26,6 +26,7 @@ import {
   type CoordinatedBatch,
   type CoordinatorDependencies,
 } from './batch-coordinator.ts';
+import { listDeadSlots } from './deleted-slots.ts';
 import { type BatchResult, type LoadException, readSections } from './load-batch.ts';
 import { LoadLink, type PeerCalls, type RemoteStep, tooManyBatches } from './load-link.ts';
 import { findMissingCopies, nameReplicas } from './load-quorum.ts';
@@ -43,6 +44,7 @@ export interface LoadsDependencies
   extends Pick<CoordinatorDependencies, 'jobs' | 'runOnPages' | 'timeLeadMs'> {
   readonly calls: PeerCalls;
   readonly limits: Limits;
+  readonly isInPurge: (at: SlotAt) => boolean;
   /** Resolves with a clause for each disk that lacks room for its share of the bytes. */
   findShortages(keyspace: KeyspaceNumber, bytes: number): Promise<readonly string[]>;
 }
@@ -60,6 +62,12 @@ export interface BegunLoad extends Occupation {
   /** The size limit that applies to the keyspace, or 0, and what counts toward it. */
   readonly sizeLimitBytes: number;
   readonly usedBytes: number;
+}
+
+export interface RefusedLoad {
+  readonly refusal: string;
+  /** A caller that writes the keys one by one may renew() this time, so that purges wait. */
+  readonly leaseTime?: HybridTime;
 }
 
 export interface LoadRequest {
@@ -102,9 +110,10 @@ export class Loads {
     this.memory = memory;
     this.#link = link;
     this.#replicas = replicas;
-    this.restores = new UnfinishedRestores(context, link);
+    this.restores = new UnfinishedRestores(context, link, dependencies.isInPurge);
     this.#survey = link.defineStep('survey', (keyspace: KeyspaceNumber) => {
-      return { ...this.#readOccupation(keyspace), hasDeadKeys: this.#hasDeadKeys(keyspace) };
+      const hasDeadKeys = listDeadSlots(context, keyspace).length > 0;
+      return { ...this.#readOccupation(keyspace), hasDeadKeys };
     });
     this.#setLease = link.defineStep('lease', ({ isRunning, keyspace, time }: Lease) => {
       if (isRunning) context.replica.loads.renew(keyspace, time);
@@ -125,20 +134,21 @@ export class Loads {
    * Begins a load, or says why the keys must be written one by one. The caller decides whether the
    * keyspace is empty enough: a load never replaces a live value that a majority has.
    */
-  async begin(keyspace: KeyspaceNumber): Promise<BegunLoad | { readonly refusal: string }> {
+  async begin(keyspace: KeyspaceNumber): Promise<BegunLoad | RefusedLoad> {
     const { replica, view } = this.#context;
     const { limits } = this.#dependencies;
     if (!view.hasRelease(LOAD_RELEASE)) return { refusal: notUpgraded().message };
     const reports = await this.#link.askLiveMembers((member) => this.#survey(member, keyspace));
-    const shortage = findMissingCopies(view, { keyspace, ...ALL_SLOTS }, [...reports.keys()]);
-    if (shortage !== undefined) return { refusal: shortage.message };
-    const hasDeadKeys = reports.values().some((report) => report.hasDeadKeys);
-    if (hasDeadKeys && view.keyspace(keyspace).isLinearizable) {
-      return { refusal: 'the linearizable keyspace has deleted keys that are not purged yet' };
-    }
     // The responses have brought the times of all earlier writes.
     const time = chooseLoadTime(replica.hybridClock.next());
     replica.hybridClock.observe(time);
+    const shortage = findMissingCopies(view, { keyspace, ...ALL_SLOTS }, [...reports.keys()]);
+    if (shortage !== undefined) return { refusal: shortage.message, leaseTime: time };
+    const hasDeadKeys = reports.values().some((report) => report.hasDeadKeys);
+    if (hasDeadKeys && view.keyspace(keyspace).isLinearizable) {
+      const refusal = 'the linearizable keyspace has deleted keys that are not purged yet';
+      return { refusal, leaseTime: time };
+    }
     await this.renew(keyspace, time);
     await limits.refresh();
     const statuses = limits.statuses();
@@ -217,15 +227,6 @@ export class Loads {
     let fromSlot = keys === 0 ? 0 : SLOT_COUNT;
     while (fromSlot > 0 && engine.countOf(keyspace, (fromSlot - 1) as Slot) === 0) fromSlot -= 1;
     return { keys, fromSlot };
-  }
-
-  #hasDeadKeys(keyspace: KeyspaceNumber): boolean {
-    const { dead, engine, view } = this.#context;
-    const words = engine.digests(keyspace)?.words;
-    // After a start, the index assumes dead keys even in empty slots.
-    return dead.allIn(keyspace).some(({ deadFromMs, slot }) => {
-      return deadFromMs <= view.wallMs() && Boolean(words?.[2 * slot] || words?.[2 * slot + 1]);
-    });
   }
 
   /** A part has no gap in which other nodes have the slots, because its table spans the gap. */

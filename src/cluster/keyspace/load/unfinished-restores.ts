@@ -1,76 +1,91 @@
-// Remembers which restore has begun in a keyspace and has not ended, so that the same command may
-// continue it although the keyspace has keys. Every live member stores the begin and the end, and
-// the latest record wins. A flush of the keyspace also ends its restore, unless it deletes the keys
-// one by one because a member is down. After such a flush, or if only members that have missed the
-// end respond, the same command continues without asking for `--missing`. If all records are lost,
-// it asks for that option.
-//
-// The records in slot 0 of keyspace 255:
-//
-//   key     15 │ u8 keyspace
-//   value   varint time │ bytes source, which is empty after the end │ the flush watermark
+// Remembers which restore has begun in a keyspace and has not ended, so that the status shows it,
+// and the same command may continue it although the keyspace has keys. Every live member stores the
+// begin and the end (restore-records.ts), and the latest record wins. While a member takes a
+// restore for unfinished, it compares the records of all members, and repairs those that are
+// behind. A flush of the keyspace also ends its restore. If all records are lost, the same command
+// asks for `--missing`.
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
-import { KvorumError } from '../../../base/errors.ts';
-import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
-import { LOAD_RELEASE } from '../../../base/release.ts';
+import { KvorumError, messageOf } from '../../../base/errors.ts';
+import { ALL_SLOTS, type KeyspaceNumber } from '../../../base/ids.ts';
+import { formatRelease, LOAD_RELEASE, RESTORE_SURVEY_RELEASE } from '../../../base/release.ts';
+import { SlotSet, type SlotSpan } from '../../../base/slot-set.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
-import { readVector, writeVector } from '../../../dynamo/causality/vector-format.ts';
-import { descends } from '../../../dynamo/causality/version-vector.ts';
-import { PURGE_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
+import {
+  EMPTY_VECTOR,
+  mergeVectors,
+  type VersionVector,
+} from '../../../dynamo/causality/version-vector.ts';
+import type { MemberIndex, SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { EngineKey } from '../../../parts/storage/engine-key.ts';
+import {
+  type DeletedSlots,
+  type DeletesQuery,
+  findDeletedSlots,
+  mergeWatermarks,
+} from './deleted-slots.ts';
 import type { LoadLink, RemoteStep } from './load-link.ts';
+import { findMissingCopies } from './load-quorum.ts';
+import { ENDED, type RestoreRecord, RestoreRecords } from './restore-records.ts';
 
-const RECORD_KIND = 0x15;
-const ENDED = '';
+/** A member that has missed the begin or the end of a restore learns of it within this time. */
+const REPAIR_INTERVAL_MS = 5_000;
 const NOT_RECORDED = new KvorumError(
   'NO_ANSWER',
   'no member could record the state of the restore',
   'Run the command again when "kvorum status" shows a healthy cluster.',
 );
 
-interface RestoreRecord {
-  readonly keyspace: KeyspaceNumber;
+/** What has happened to a keyspace since its unfinished restore began at `time`. */
+export interface RestoreSurvey extends DeletedSlots {
   readonly time: HybridTime;
-  /** The command's name for the keys that it restores, or ENDED. */
-  readonly source: string;
 }
+
+type RecordsByMember = ReadonlyMap<MemberIndex, readonly RestoreRecord[]>;
 
 export class UnfinishedRestores {
   readonly #context: ReplicationContext;
   readonly #link: LoadLink;
+  readonly #own: RestoreRecords;
   readonly #read: RemoteStep<readonly KeyspaceNumber[], RestoreRecord[]>;
   readonly #write: RemoteStep<readonly RestoreRecord[], void>;
-  /** Writes take turns, because each reads the records that it replaces. */
-  #lastWrite: Promise<unknown> = Promise.resolve();
+  readonly #readWatermarks: RemoteStep<KeyspaceNumber, VersionVector>;
+  readonly #findDeletes: RemoteStep<DeletesQuery, Record<keyof DeletedSlots, SlotSpan[]>>;
+  #hasReadOwn = false;
+  /** The monotonic time of the next repair, which is infinite during a repair. */
+  #repairDueMs = 0;
 
-  constructor(context: ReplicationContext, link: LoadLink) {
+  constructor(context: ReplicationContext, link: LoadLink, isInPurge: (at: SlotAt) => boolean) {
+    const own = new RestoreRecords(context);
     this.#context = context;
     this.#link = link;
-    this.#read = link.defineStep('read-restores', async (keyspaces: readonly KeyspaceNumber[]) => {
-      const records = await Promise.all(keyspaces.map((keyspace) => this.#readRecord(keyspace)));
-      return records.filter((record) => record !== undefined);
+    this.#own = own;
+    this.#read = link.defineStep('read-restores', own.read.bind(own));
+    this.#write = link.defineStep('write-restores', own.write.bind(own));
+    this.#readWatermarks = link.defineStep('read-watermarks', (keyspace: KeyspaceNumber) => {
+      return mergeWatermarks(context, keyspace);
     });
-    this.#write = link.defineStep('write-restores', (records: readonly RestoreRecord[]) => {
-      const writing = this.#lastWrite.then(() => this.#writeRecords(records));
-      this.#lastWrite = Promise.allSettled([writing]);
-      return writing;
+    this.#findDeletes = link.defineStep('find-deletes', (query: DeletesQuery) => {
+      const { dated, doubtful } = findDeletedSlots(context, query, isInPurge);
+      return { dated: dated.spans(), doubtful: doubtful.spans() };
     });
+  }
+
+  /** Returns the keyspaces with unfinished restores, as far as this member knows. */
+  listKnown(): KeyspaceNumber[] {
+    return this.#listKeyspaces().filter((keyspace) => this.#own.isUnfinished(keyspace));
+  }
+
+  tick(nowMs: number): void {
+    if (nowMs < this.#repairDueMs) return;
+    if (!this.#hasReadOwn || this.listKnown().length > 0) void this.#repair();
   }
 
   /** Returns the sources by their keyspaces, or undefined if the cluster keeps no records yet. */
   async list(): Promise<Map<KeyspaceNumber, string> | undefined> {
-    const { view } = this.#context;
-    if (!view.hasRelease(LOAD_RELEASE)) return undefined;
-    const keyspaces = view.keyspaces.map(({ number }) => number);
-    const reports = await this.#link.askLiveMembers((member) => this.#read(member, keyspaces));
-    // A member that has only caught up with an earlier flush takes its record for ended, so a
-    // source sorts after an end of the same time.
-    const records = [...reports.values()].flat();
-    records.sort((a, b) => a.time - b.time || a.source.length - b.source.length);
-    const latest = new Map(records.map(({ keyspace, source }) => [keyspace, source]));
-    return new Map(latest.entries().filter(([, source]) => source !== ENDED));
+    if (!this.#context.view.hasRelease(LOAD_RELEASE)) return undefined;
+    const latest = selectLatest(await this.#readAll(this.#listKeyspaces()));
+    const unfinished = latest.filter(({ source }) => source !== ENDED);
+    return new Map(unfinished.map(({ keyspace, source }) => [keyspace, source]));
   }
 
   /**
@@ -78,47 +93,121 @@ export class UnfinishedRestores {
    * NO_ANSWER if no member can.
    */
   async begin(sources: ReadonlyMap<KeyspaceNumber, string>): Promise<void> {
-    const { replica, view } = this.#context;
-    if (!view.hasRelease(LOAD_RELEASE)) return;
-    const time = replica.hybridClock.next();
-    const records = [...sources].map(([keyspace, source]) => ({ keyspace, time, source }));
+    const time = this.#context.replica.hybridClock.next();
+    const records = [...sources].map(async ([keyspace, source]) => {
+      return { keyspace, time, source, purged: await this.#mergeAllWatermarks(keyspace) };
+    });
+    await this.#writeAll(await Promise.all(records));
+  }
+
+  /** Resolves and rejects like begin(). */
+  end(keyspaces: readonly KeyspaceNumber[]): Promise<void> {
+    const time = this.#context.replica.hybridClock.next();
+    return this.#writeAll(keyspaces.map((keyspace) => ({ keyspace, time, source: ENDED })));
+  }
+
+  /** Like end(), but sends nothing in the usual case, and logs a failure instead of rejecting. */
+  async endIfKnown(keyspace: KeyspaceNumber): Promise<void> {
+    if (this.#own.isUnfinished(keyspace)) await this.#logFailure(this.end([keyspace]));
+  }
+
+  /**
+   * The caller must keep purges from beginning, by a load. Rejects with BAD_OPTION if no restore is
+   * unfinished, with NOT_UPGRADED, and with NOT_ENOUGH_REPLICAS.
+   */
+  async survey(keyspace: KeyspaceNumber): Promise<RestoreSurvey> {
+    const { view } = this.#context;
+    if (!view.hasRelease(RESTORE_SURVEY_RELEASE)) throw unknownDeletesError();
+    const [record] = selectLatest(await this.#readAll([keyspace]));
+    if (record === undefined || record.source === ENDED) {
+      const why = `no restore into keyspace "${view.keyspace(keyspace).name}" is unfinished`;
+      throw new KvorumError('BAD_OPTION', why, 'It may just have ended. Run the command again.');
+    }
+    const { purged = EMPTY_VECTOR, time } = record;
+    const reports = await this.#link.askLiveMembers((member) => {
+      return this.#findDeletes(member, { keyspace, purged });
+    });
+    const shortage = findMissingCopies(view, { keyspace, ...ALL_SLOTS }, [...reports.keys()]);
+    if (shortage !== undefined) throw shortage;
+    const unite = (kind: keyof DeletedSlots) => {
+      const sets = reports.values().map((report) => SlotSet.ofSpans(report[kind]));
+      return sets.reduce((all, each) => all.union(each), SlotSet.NONE);
+    };
+    const doubtful = unite('doubtful');
+    return { time, dated: unite('dated').without(doubtful), doubtful };
+  }
+
+  #listKeyspaces(): KeyspaceNumber[] {
+    return this.#context.view.keyspaces.map(({ number }) => number);
+  }
+
+  #readAll(keyspaces: readonly KeyspaceNumber[]): Promise<RecordsByMember> {
+    return this.#link.askLiveMembers((member) => this.#read(member, keyspaces));
+  }
+
+  async #writeAll(records: readonly RestoreRecord[]): Promise<void> {
+    if (!this.#context.view.hasRelease(LOAD_RELEASE)) return;
     const stored = await this.#link.askLiveMembers((member) => this.#write(member, records));
     if (stored.size === 0) throw NOT_RECORDED;
   }
 
-  end(keyspaces: readonly KeyspaceNumber[]): Promise<void> {
-    return this.begin(new Map(keyspaces.map((keyspace) => [keyspace, ENDED])));
+  /** A watermark that is missing from the result can only make more slots doubtful. */
+  async #mergeAllWatermarks(keyspace: KeyspaceNumber): Promise<VersionVector> {
+    if (!this.#context.view.hasRelease(RESTORE_SURVEY_RELEASE)) {
+      return mergeWatermarks(this.#context, keyspace);
+    }
+    const all = await this.#link.askLiveMembers((each) => this.#readWatermarks(each, keyspace));
+    return all.values().reduce(mergeVectors, EMPTY_VECTOR);
   }
 
-  async #readRecord(keyspace: KeyspaceNumber): Promise<RestoreRecord | undefined> {
-    const { engine, watermarks } = this.#context;
-    const stored = await engine.get(keyOf(keyspace));
-    if (stored === undefined) return undefined;
-    const r = new ByteReader(stored.value);
-    const time = r.varint();
-    const source = r.bytes().toString();
-    const isFlushed = !descends(readVector(r), watermarks.keyspaceWatermarkOf(keyspace));
-    return { keyspace, time, source: isFlushed ? ENDED : source };
+  async #repair(): Promise<void> {
+    this.#repairDueMs = Number.POSITIVE_INFINITY;
+    await this.#logFailure(this.#spreadLatest());
+    this.#repairDueMs = this.#context.clock.monotonicMs() + REPAIR_INTERVAL_MS;
   }
 
-  async #writeRecords(records: readonly RestoreRecord[]): Promise<void> {
-    const { engine, stalls, watermarks } = this.#context;
-    const writes = records.map(async ({ keyspace, source, time }) => {
-      const before = await this.#readRecord(keyspace);
-      if (before !== undefined && before.time > time) return;
-      const w = new ByteWriter(128);
-      w.varint(time);
-      w.bytes(Buffer.from(source));
-      writeVector(w, watermarks.keyspaceWatermarkOf(keyspace));
-      const growth = before === undefined ? 1 : 0;
-      const put = { ...keyOf(keyspace), kind: 'put', value: w.view(), growth } as const;
-      // The end follows the last keys of the restore, which may have filled the memtables.
-      await stalls.run(put.value.length, () => engine.write([put], time, 'drop').durable);
+  async #logFailure(operation: Promise<void>): Promise<void> {
+    try {
+      await operation;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      this.#context.log.warn('records of restores not updated', { why: messageOf(error) });
+    }
+  }
+
+  async #spreadLatest(): Promise<void> {
+    if (!this.#hasReadOwn) {
+      this.#hasReadOwn = true;
+      await this.#own.read(this.#listKeyspaces());
+    }
+    const keyspaces = this.listKnown();
+    if (keyspaces.length === 0) return;
+    const reports = await this.#readAll(keyspaces);
+    const latest = selectLatest(reports);
+    await this.#link.askLiveMembers(async (member) => {
+      const known = reports.get(member);
+      if (known === undefined) return;
+      const missed = latest.filter(({ keyspace, time }) => {
+        return !known.some((each) => each.keyspace === keyspace && each.time === time);
+      });
+      if (missed.length > 0) await this.#write(member, missed);
     });
-    await Promise.all(writes);
   }
 }
 
-function keyOf(keyspace: KeyspaceNumber): EngineKey {
-  return { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key: Buffer.of(RECORD_KIND, keyspace) };
+/** Returns the latest record of each keyspace. */
+function selectLatest(reports: RecordsByMember): RestoreRecord[] {
+  // A member that has only caught up with an earlier flush takes its record for ended, so a source
+  // sorts after an end of the same time.
+  const records = [...reports.values()].flat();
+  records.sort((a, b) => a.time - b.time || a.source.length - b.source.length);
+  return [...new Map(records.map((record) => [record.keyspace, record])).values()];
+}
+
+export function unknownDeletesError(): KvorumError {
+  const why =
+    `before all members run release ${formatRelease(RESTORE_SURVEY_RELEASE)}, the cluster cannot ` +
+    'tell which keys were deleted after the interrupted restore';
+  const fix = 'No key was written. Finish the upgrade, or add --missing, which restores them too.';
+  return new KvorumError('NOT_UPGRADED', why, fix);
 }

@@ -10,6 +10,8 @@ import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts'
 import { localFirst } from '../../../dynamo/protocol/cluster-view.ts';
 import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { Reply, RestoreManyRequest } from '../../../dynamo/protocol/messages/messages.ts';
+import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
+import type { LocalRequests } from '../../../dynamo/protocol/request.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,
   type Failure,
@@ -20,10 +22,7 @@ import {
   type WriteOutcome,
 } from '../../../dynamo/protocol/request.ts';
 import { BACKGROUND } from '../../../dynamo/protocol/write-guard.ts';
-import type { LocalRequests } from '../../../dynamo/replication/fast-path/forward-responder.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { FastPathCopies } from '../../../dynamo/replication/replica/fast-path-copies.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import { expectReply } from '../slot-reads/copy-source.ts';
 
@@ -93,7 +92,7 @@ export async function restoreMany(
   { keyspace, before, items }: RestoreManyRequest,
 ): Promise<Reply> {
   context.admission.checkHardLimit('write', items.length);
-  const copies = new FastPathCopies(context, context.replica);
+  const copies = context.replica.createFastPath();
   const outcomes = new PutOutcomes(before);
   const saved = new PlainObject();
   const put = new FastPathValue();

@@ -8,6 +8,7 @@ import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { unhiddenSiblings } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { visibleSiblings } from '../../../dynamo/objects/expiring-head.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import {
   type Chunk,
@@ -15,7 +16,6 @@ import {
   readChunk,
 } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
-import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import { hasOnlyExpiredFields, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import { decodeItems } from '../slot-reads/slot-items.ts';

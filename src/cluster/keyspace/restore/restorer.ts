@@ -34,6 +34,7 @@ import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../../dynamo/causality/version-vector.ts';
+import { visibleSiblings } from '../../../dynamo/objects/expiring-head.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
@@ -42,7 +43,6 @@ import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts
 import type { Load } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import type { WriteRequest } from '../../../dynamo/protocol/request.ts';
-import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';

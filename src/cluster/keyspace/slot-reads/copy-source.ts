@@ -6,13 +6,13 @@ import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import type { ClusterView, PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
+import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import type {
   CopiesReply,
   CopyRequest,
   Reply,
 } from '../../../dynamo/protocol/messages/messages.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
+import type { PeerResponse, SendRequest } from '../../../dynamo/protocol/peers.ts';
 import { type Placement, SlotSurvey, type SurveyedSlots } from './slot-survey.ts';
 
 export type CopyRange = Omit<CopyRequest, 'kind'>;
@@ -28,11 +28,16 @@ export interface CopySource {
   read(member: MemberIndex, at: KeyAt): Promise<StoredObject>;
 }
 
-export function createLiveSource(view: ClusterView, sendRequest: SendRequest): CopySource {
+/** See SurveyInput.participants for `listParticipants`. */
+export function createLiveSource(
+  view: ClusterView,
+  sendRequest: SendRequest,
+  listParticipants?: () => readonly MemberIndex[],
+): CopySource {
   return {
     placement: view,
     wallMs: () => view.wallMs(),
-    survey: (slots) => SlotSurvey.of(view, sendRequest, slots),
+    survey: (slots) => SlotSurvey.of(view, sendRequest, slots, listParticipants?.()),
     async scan(member, range) {
       return expectReply(await sendRequest(member, { kind: 'copy-slots', ...range }), 'copies');
     },

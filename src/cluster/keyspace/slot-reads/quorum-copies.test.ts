@@ -9,7 +9,7 @@ import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { DEFAULT_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
+import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { openEngine } from '../../../parts/storage/open-engine.ts';
 import { createLiveSource } from './copy-source.ts';
@@ -34,7 +34,9 @@ test('a stale replica with megabytes of purged keys does not resurrect them', as
     const dot = { actor: actorOf(9, 1), counter };
     const sibling = { dot, time: 1, expiresAt: 0, isTombstone: false, value: Buffer.alloc(bytes) };
     const object = encodeObject({ context: [dot], siblings: [sibling] });
-    return side.replica.merge(DEFAULT_KEYSPACE, { keyspace, slot, key }, object);
+    return side.replica.merge(DEFAULT_KEYSPACE, { keyspace, slot, key }, object, {
+      source: 'other-nodes',
+    });
   };
   for (let n = 10; n < 60; n++) await put(stale, `erased-${n}`, n, 100_000);
   for (const side of sides) {

@@ -17,14 +17,17 @@ import {
   slotOfLeaf,
 } from '../../../dynamo/protocol/hash-tree.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
 import {
+  type Clause,
   countsTowardClause,
   intersects,
+  limitedTo,
   mayCountRebuilding,
   type QuorumRequirement,
   requirementOf,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
+import { majorityOf } from '../../../log/raft/majority.ts';
 
 /** Where the slots are, in the current topology or in the topology of a snapshot. */
 export type Placement = Pick<ClusterView, 'epoch' | 'keyspace' | 'primaries'>;
@@ -44,6 +47,8 @@ export interface SurveyInput {
   readonly shortageCode: ErrorCode;
   /** Returns how many intact copies a slot needs, even if its keyspace reads fewer. */
   countNeeded?(primaries: readonly MemberIndex[]): number;
+  /** For a backup, the members that take part. It may do without the others; see mayBackUp(). */
+  readonly participants?: readonly MemberIndex[] | undefined;
 }
 
 /** The copies of a slot that together have every acknowledged write. */
@@ -89,6 +94,7 @@ export class SlotSurvey {
     view: ClusterView,
     sendRequest: SendRequest,
     slots: SurveyedSlots,
+    participants?: readonly MemberIndex[],
   ): Promise<SlotSurvey> {
     const { keyspace, fromSlot, toSlot } = slots;
     const members = new Set<MemberIndex>();
@@ -101,7 +107,8 @@ export class SlotSurvey {
       const report = await queryMember(sendRequest, member, view.nodeNumber(member), slots);
       if (report !== undefined) reports.set(member, report);
     });
-    return new SlotSurvey(view, { slots, reports, placement: view, shortageCode: 'NO_ANSWER' });
+    const shortageCode = 'NO_ANSWER';
+    return new SlotSurvey(view, { slots, reports, participants, placement: view, shortageCode });
   }
 
   /** Like verdictOn(), but throws the error. */
@@ -136,16 +143,29 @@ export class SlotSurvey {
     const responders = localFirst(view, primaries).filter((member) => this.#reports.has(member));
     const intact = responders.filter((member) => !this.#reports.get(member)?.rebuilding.has(slot));
     const needed = this.#input.countNeeded?.(primaries) ?? 0;
-    const isEnough = intact.length >= needed && hasRequiredQuorum(view, keyspace, intact);
+    const isEnough =
+      intact.length >= needed && meets(view, intact, this.#needOf(keyspace, primaries));
     // Replicas that are being rebuilt count under the same conditions as in
     // quorum/quorum-reader.ts.
     const mayCountAll =
       responders.length === primaries.length ||
       mayCountRebuilding(responders.length - intact.length, keyspace);
     if (!isEnough && !mayCountAll) {
-      return tooFewReplicasError(this.#input.shortageCode, { keyspace, slot, got: intact.length });
+      const shortage = { keyspace, slot, primaries, responders: intact };
+      return tooFewReplicasError(this.#input.shortageCode, view, shortage);
     }
     return selfFirst(isEnough ? intact : responders, view.self);
+  }
+
+  /** A participant that fails later is not excused, because no warning would mention it. */
+  #needOf(keyspace: Keyspace, primaries: readonly MemberIndex[]): QuorumRequirement {
+    const view = this.#view;
+    const need = requiredQuorum(view, keyspace);
+    const responders = this.#input.participants?.filter((member) => primaries.includes(member));
+    if (responders === undefined || !mayBackUp(view, keyspace, { primaries, responders })) {
+      return need;
+    }
+    return limitedTo(need, (clause) => countInClause(view, responders, clause));
   }
 
   #keyspaceOf(slot: Slot): Keyspace {
@@ -198,9 +218,68 @@ export function hasRequiredQuorum(
   keyspace: Keyspace,
   members: readonly MemberIndex[],
 ): boolean {
-  return requiredQuorum(view, keyspace).every((clause) => {
-    return members.filter((each) => countsTowardClause(clause, view, each)).length >= clause.needed;
+  return meets(view, members, requiredQuorum(view, keyspace));
+}
+
+interface Attendance {
+  readonly primaries: readonly MemberIndex[];
+  /** The primaries that take part. */
+  readonly responders: readonly MemberIndex[];
+}
+
+/**
+ * Whether a backup may read a slot from these primaries. Across data centers, a majority or a read
+ * quorum suffices, because a backup matters most while another data center is away.
+ */
+export function mayBackUp(view: ClusterView, keyspace: Keyspace, attendance: Attendance): boolean {
+  const { primaries, responders } = attendance;
+  if (hasRequiredQuorum(view, keyspace, responders)) return true;
+  if (listDataCenters(view, primaries).length === 1) return false;
+  if (responders.length >= majorityOf(primaries, view)) return true;
+  return listDataCenters(view, responders).some((home) => {
+    return meets(
+      view,
+      responders,
+      requirementOf(keyspace, { letter: 'R', level: keyspace.r, home }),
+    );
   });
+}
+
+/**
+ * Returns the data centers that may have acknowledged writes of the keyspace without any of the
+ * participants of a backup.
+ */
+export function findUnseenDataCenters(
+  view: ClusterView,
+  number: KeyspaceNumber,
+  participants: readonly MemberIndex[],
+): string[] {
+  const found = new Set<string>();
+  view.slotsWhere((slot) => {
+    const keyspace = view.keyspace(number, slot);
+    const primaries = view.primaries(keyspace, slot);
+    const responders = primaries.filter((member) => participants.includes(member));
+    if (hasRequiredQuorum(view, keyspace, responders)) return false;
+    const absent = primaries.filter((each) => view.isPresent(each) && !responders.includes(each));
+    for (const home of listDataCenters(view, absent)) {
+      const need = requirementOf(keyspace, { letter: 'W', level: keyspace.w, home });
+      if (meets(view, absent, need)) found.add(home);
+    }
+    return false;
+  });
+  return [...found].sort();
+}
+
+function meets(view: ClusterView, members: readonly MemberIndex[], need: QuorumRequirement) {
+  return need.every((clause) => countInClause(view, members, clause) >= clause.needed);
+}
+
+function countInClause(view: ClusterView, members: readonly MemberIndex[], clause: Clause): number {
+  return members.filter((member) => countsTowardClause(clause, view, member)).length;
+}
+
+function listDataCenters(view: ClusterView, members: readonly MemberIndex[]): string[] {
+  return [...new Set(members.map((member) => view.dataCenterOf(member)))].sort();
 }
 
 /**
@@ -208,7 +287,10 @@ export function hasRequiredQuorum(
  * quorums need not intersect, returns the write quorum, because such a keyspace guarantees no more.
  */
 function requiredQuorum(view: ClusterView, keyspace: Keyspace): QuorumRequirement {
-  const home = view.dataCenterOf(view.self);
+  const own = view.dataCenterOf(view.self);
+  // A node without local replicas has no local quorum, but that of any data center will do.
+  const homes = Object.keys(keyspace.copies ?? {});
+  const home = homes.includes(own) ? own : (homes[0] ?? own);
   // With `local-quorum`, each data center acknowledges writes independently.
   const isLocal = keyspace.copies !== undefined && keyspace.w === 'local-quorum';
   if (isLocal) return requirementOf(keyspace, { letter: 'R', level: 'each-quorum', home });
@@ -222,18 +304,23 @@ function selfFirst(members: readonly MemberIndex[], self: MemberIndex): readonly
   return [self, ...members.filter((member) => member !== self)];
 }
 
-interface Shortage {
+interface Shortage extends Attendance {
   readonly keyspace: Keyspace;
   readonly slot: Slot;
-  readonly got: number;
 }
 
 export function tooFewReplicasError(
   code: ErrorCode,
-  { keyspace, slot, got }: Shortage,
+  view: ClusterView,
+  { keyspace, primaries, responders, slot }: Shortage,
 ): KvorumError {
   const { name, n } = keyspace;
-  const message = `too few replicas responded: ${got} of ${n} for slot ${slot} in "${name}"`;
+  const reached = listDataCenters(view, responders);
+  const all = listDataCenters(view, primaries);
+  const away = all.filter((each) => all.length > 1 && !reached.includes(each));
+  const counts = `${responders.length} of ${n} for slot ${slot} in "${name}"`;
+  const cause = away.length === 0 ? '' : `, and none in the data center ${away.join(' or ')}`;
+  const message = `too few replicas responded: ${counts}${cause}`;
   const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
   return new KvorumError(code, message, fix);
 }

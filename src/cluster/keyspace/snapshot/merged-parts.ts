@@ -5,11 +5,11 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { decodeObject, encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { liveSiblings } from '../../../dynamo/causality/siblings.ts';
 import type { Merger } from '../../../dynamo/merge/merger.ts';
+import { mergedValues } from '../../../dynamo/objects/merged-values.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
-import { mergedValues } from '../../../dynamo/replication/quorum/merged-values.ts';
 import { readPart, writePart } from '../slot-reads/slot-part.ts';
 
 export interface MergeSetting {

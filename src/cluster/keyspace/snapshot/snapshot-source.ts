@@ -9,7 +9,7 @@ import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../../dynamo/protocol/addressing.ts';
-import type { ClusterView, PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
+import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { mergeCopies } from '../../../dynamo/protocol/keyspace.ts';
 import type { CopiesReply } from '../../../dynamo/protocol/messages/messages.ts';
@@ -18,7 +18,7 @@ import type {
   ChangesRequest,
   SnapshotRequest,
 } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
+import type { PeerResponse, SendRequest } from '../../../dynamo/protocol/peers.ts';
 import { type CopyRange, type CopySource, expectReply } from '../slot-reads/copy-source.ts';
 import { type MemberReport, type Placement, SlotSurvey } from '../slot-reads/slot-survey.ts';
 import type { MemberPosition } from './backup-messages.ts';
@@ -141,6 +141,7 @@ export class SnapshotSource implements CopySource {
       slots: { keyspace, ...ALL_SLOTS },
       reports,
       placement,
+      participants: members,
       shortageCode: isWorthWaiting ? 'NO_ANSWER' : 'SNAPSHOT_LOST',
       // Only a majority is known to have applied the log, however low R is.
       countNeeded(primaries) {

@@ -11,7 +11,7 @@
 //
 // An attempt is repeated if an election, a flush, a new topology or a failure disturbs it.
 
-import { hasCode, KvorumError } from '../../../base/errors.ts';
+import { KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
@@ -22,12 +22,17 @@ import type {
   SnapshotId,
   SnapshotRequest,
 } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
+import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
 import { nameOfGroup } from '../../../log/leader/log/log-store.ts';
 import { majorityOf } from '../../../log/raft/majority.ts';
 import { expectReply } from '../slot-reads/copy-source.ts';
-import { hasRequiredQuorum, tooFewReplicasError } from '../slot-reads/slot-survey.ts';
+import {
+  findUnseenDataCenters,
+  hasRequiredQuorum,
+  mayBackUp,
+  tooFewReplicasError,
+} from '../slot-reads/slot-survey.ts';
 import { type CutEvidence, judgeCut, type SnapshotGroup } from './consistent-cut.ts';
 import { disturbedError } from './snapshot-member.ts';
 
@@ -59,6 +64,8 @@ export interface TakenSnapshot {
   readonly keyspaces: readonly Keyspace[];
   /** The keyspaces that can be read, but whose last logged writes no majority has confirmed. */
   readonly withoutMajority: readonly Keyspace[];
+  /** The absent data centers that may have acknowledged plain writes which the snapshot lacks. */
+  readonly unseenDataCenters: readonly string[];
 }
 
 interface Attempt {
@@ -142,12 +149,16 @@ function chooseParticipants(
     return members.filter((member) => fast.includes(member)).length >= majorityOf(members, view);
   };
   if (fast.length === all.members.length || !all.groups.every(hasMajority)) return all;
-  try {
-    return plan(fast);
-  } catch (error) {
-    if (!hasCode(error, 'NOT_ENOUGH_REPLICAS')) throw error;
-    return all;
-  }
+  const missesWrites = ({ number }: Keyspace) => {
+    const short = view.slotsWhere((slot) => {
+      const keyspace = view.keyspace(number, slot);
+      const primaries = view.primaries(keyspace, slot);
+      const responders = primaries.filter((member) => fast.includes(member));
+      return responders.length < primaries.length && !hasRequiredQuorum(view, keyspace, responders);
+    });
+    return short.size > 0;
+  };
+  return keyspaces.some(missesWrites) ? all : plan(fast);
 }
 
 /**
@@ -175,8 +186,9 @@ function listGroups(
     if (seen.has(primaries)) return false;
     seen.add(primaries);
     const responders = primaries.filter((member) => participants.includes(member));
-    if (responders.length < primaries.length && !hasRequiredQuorum(view, keyspace, responders)) {
-      throw tooFewReplicasError('NOT_ENOUGH_REPLICAS', { keyspace, slot, got: responders.length });
+    const attendance = { primaries, responders };
+    if (responders.length < primaries.length && !mayBackUp(view, keyspace, attendance)) {
+      throw tooFewReplicasError('NOT_ENOUGH_REPLICAS', view, { keyspace, slot, ...attendance });
     }
     add(primaries, false);
     return false;
@@ -221,7 +233,8 @@ async function runAttempt(
     if (view.epoch !== epoch) throw disturbedError('the topology was changing');
     const undecided = requireCut(dependencies, groups, { before, after });
     const withoutMajority = keyspaces.filter(({ number }) => undecided.has(number));
-    return { id, wallMs, keyspaces, withoutMajority };
+    const unseen = keyspaces.flatMap(({ number }) => findUnseenDataCenters(view, number, members));
+    return { id, wallMs, keyspaces, withoutMajority, unseenDataCenters: [...new Set(unseen)] };
   } catch (error) {
     for (const member of members) {
       void send(member, { kind: 'snapshot-lease', id, action: 'release' });

@@ -1,36 +1,30 @@
-// Constructs the components of a node, and connects their events. No other file knows how they
-// depend on each other:
+// Constructs the components of a node, and connects their events. Replication and the replicated
+// log assemble their own parts:
 //
 //   servers → store (node.ts) → coordinator → replica → engine
 //                                    └→ remote peers → network → responder there → replica
 
 import type { Host } from '../../../base/host/host.ts';
+import { Admission } from '../../../dynamo/admission/admission.ts';
+import { createMeters, type Meters } from '../../../dynamo/admission/request-meter.ts';
 import { Merger } from '../../../dynamo/merge/merger.ts';
-import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer, type Peers } from '../../../dynamo/protocol/cluster-view.ts';
 import type { Transactions } from '../../../dynamo/protocol/execution.ts';
+import { LeaderClocks } from '../../../dynamo/protocol/leader-clocks.ts';
 import type { RunOnPages } from '../../../dynamo/protocol/messages/page-commands.ts';
-import { Coordinator } from '../../../dynamo/replication/coordinator/coordinator.ts';
-import { FastPath } from '../../../dynamo/replication/fast-path/fast-path.ts';
-import { Leases } from '../../../dynamo/replication/leases/leases.ts';
-import { Admission } from '../../../dynamo/replication/load/admission.ts';
-import { SlotTraffic } from '../../../dynamo/replication/load/slot-traffic.ts';
-import { WriteStalls } from '../../../dynamo/replication/load/write-stalls.ts';
-import { LeaderClocks } from '../../../dynamo/replication/quorum/leader-clocks.ts';
-import { CorruptionRepairer } from '../../../dynamo/replication/repair/corruption-repair.ts';
-import { HintDelivery } from '../../../dynamo/replication/repair/hint-delivery.ts';
-import { PrimarySwitch } from '../../../dynamo/replication/replica/primary-switch.ts';
-import { FirstContacts } from '../../../dynamo/replication/replica/recovery/first-contacts.ts';
-import { TransferRoom } from '../../../dynamo/replication/replica/recovery/transfer-room.ts';
+import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import { Replica } from '../../../dynamo/replication/replica/replica.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
-import { PurgeMember } from '../../../dynamo/replication/tombstone-gc/purge-member.ts';
-import { TombstoneCollector } from '../../../dynamo/replication/tombstone-gc/tombstone-collector.ts';
+import {
+  completeContext,
+  Replication,
+  type ReplicationDependencies,
+} from '../../../dynamo/replication/replication.ts';
 import { ClientTransactions } from '../../../log/leader/client-transactions.ts';
 import type { LoadedContext, LogContext } from '../../../log/leader/log/log-context.ts';
 import { Sweeper } from '../../../log/leader/maintenance/sweeper.ts';
 import { ReplicaReader } from '../../../log/leader/replica-reads/replica-reader.ts';
 import { ReplicatedLog } from '../../../log/leader/replicated-log.ts';
+import type { Engine } from '../../../parts/storage/engine.ts';
 import { Acceptor } from '../../consensus/acceptor.ts';
 import { SizeLimits } from '../../keyspace/eviction/size-limits.ts';
 import { hasCopies } from '../../keyspace/flush/erase-copies.ts';
@@ -46,6 +40,7 @@ import { LiveClusterInfo } from '../cluster-info.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import { ConditionList } from '../conditions/condition-list.ts';
 import { OwnConditions } from '../conditions/own-conditions.ts';
+import { findRestoreConditions } from '../conditions/restore-conditions.ts';
 import { ControlPlane } from '../control/control-plane.ts';
 import type { Outcome } from '../control/decisions/controller.ts';
 import { FirstDecision } from '../control/decisions/first-decision.ts';
@@ -57,6 +52,7 @@ import { KeyspaceEraser } from '../control/keyspaces/keyspace-eraser.ts';
 import { KeyspaceSizes } from '../control/keyspaces/keyspace-sizes.ts';
 import { GATHER_BYTES_MAX, Partitioner } from '../control/keyspaces/partitioner.ts';
 import { StopReservations } from '../control/members/stop-reservations.ts';
+import { type DataCenterLink, listDataCenterLinks } from '../data-center-lag.ts';
 import { startExpiryHorizon } from '../expiry/expiry-horizon.ts';
 import { ChangeFeed } from '../feed/change-feed.ts';
 import { GossipAgent, type LoadFigures } from '../gossip-agent.ts';
@@ -69,23 +65,19 @@ import { KeyRequests } from '../key-requests.ts';
 import { KeyspaceRequests } from '../keyspace-requests.ts';
 import { collectLoadFigures, describeDemand } from '../load-figures.ts';
 import type { NodeOptions } from '../node-options.ts';
-import { RepairScheduler } from '../repair-scheduler.ts';
 import { SearchIndexes } from '../search/search-indexes.ts';
 import type { ServedRequests } from '../served-requests.ts';
 import type { ServerLink } from '../server-link.ts';
 import { StartProgress } from '../start-progress.ts';
 import type { ClusterInfo } from '../status.ts';
 import type { Store } from '../store.ts';
-import { FullDiskNotice } from '../transport/full-disk-notice.ts';
 import { RemotePeers } from '../transport/remote-peers.ts';
 import { Responder } from '../transport/responder.ts';
 
-const PURGE_PAUSE_MS = 5_000;
 /**
  * Purges get this multiple of the request timeout, because a slot may hold very many keys.
  */
 const PURGE_TIMEOUT_FACTOR = 3;
-const ANTI_ENTROPY_INTERVAL_MS = 10_000;
 
 export interface LoadedState {
   readonly map: ClusterMap;
@@ -93,6 +85,8 @@ export interface LoadedState {
   readonly lastAddress: LastAddress;
   readonly loaded: LoadedContext;
   readonly servers: ServerLink;
+  /** The engine of `loaded` with all its methods, which only the replica may get. */
+  readonly engine: Engine;
 }
 
 /** The requests that components make like a client. They make none before they are started. */
@@ -104,12 +98,10 @@ export class Components {
   readonly addressGuard: AddressGuard;
   readonly foreignClusters: ForeignClusters;
   readonly cluster: ClusterInfo;
-  readonly repairScheduler: RepairScheduler;
   readonly keyspaceChanges: KeyspaceChanges;
   readonly firstDecision: FirstDecision;
   readonly startProgress: StartProgress;
   readonly partitioning: Partitioner;
-  readonly plain: FastPath;
   readonly replicaReads: ReplicaReader;
   readonly transactions: Transactions;
   readonly backup: Backup;
@@ -125,15 +117,11 @@ export class Components {
   readonly context: LogContext;
   readonly peers: RemotePeers;
   readonly merger: Merger;
-  readonly coordinator: Coordinator;
+  readonly meters: Meters;
+  readonly replication: Replication;
   readonly log: ReplicatedLog;
-  readonly leases: Leases;
   readonly cursors: SavedCursors;
   readonly responder: Responder;
-  readonly delivery: HintDelivery;
-  readonly purges: PurgeMember;
-  readonly corruptionRepairer: CorruptionRepairer;
-  readonly tombstoneCollector: TombstoneCollector;
   readonly intents: IntentUpgrade;
   readonly sweeper: Sweeper;
   readonly snapshotMember: SnapshotMember;
@@ -158,21 +146,18 @@ export class Components {
     this.onUsers = options.onUsers;
     const admission = new Admission(clock, engine);
     budget.protect(() => describeDemand(map, { admission, engine }));
-    const stalls = new WriteStalls(loaded);
-    const replica = new Replica(loaded);
-    const peers = new RemotePeers({ ...loaded, map, identity, replica, pauses: admission.pauses });
+    const replica = new Replica(loaded, { engine: state.engine, pauses: admission.pauses });
+    const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.servers = servers;
     const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
     const sizes = new KeyspaceSizes({ map, budget, clock, engine, bytesMax });
     const change = this.changeTopology.bind(this);
     this.partitioning = new Partitioner({ ...loaded, map, change });
-    const traffic = new SlotTraffic();
-    const contacts = new FirstContacts(loaded, peers);
     const runOnPages: RunOnPages = (keyspace, task) => this.log.runOnPages(keyspace, task);
     const intents = new IntentUpgrade(loaded, this.servers, runOnPages);
     this.intents = intents;
-    const services = { replica, peers, contacts, intents, admission, stalls, traffic };
-    const context = this.#createContext(loaded, services);
+    const services = { replica, peers, intents, admission, partitioning: this.partitioning };
+    const context = completeContext(loaded, services, () => isShrinking(map));
     this.context = context;
     this.peers = peers;
     this.addressGuard = this.#createAddressGuard(state, options);
@@ -180,20 +165,15 @@ export class Components {
     this.merger = new Merger(host);
     const clocks = new LeaderClocks(context);
     this.log = new ReplicatedLog(context, { clocks, merger: this.merger }, options);
-    const coordinator = new Coordinator(context, { clocks, log: this.log, merger: this.merger });
-    this.coordinator = coordinator;
-    this.keyRequests = new KeyRequests(context, map, coordinator);
+    const flushes = new FlushMember(context);
+    const requestWithin = this.#createRequestSender.bind(this);
+    const sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
+    this.meters = createMeters(context);
+    this.replication = this.#createReplication({ clocks, sendRequest }, flushes, options);
+    const { coordinator, fastPath, repairs } = this.replication;
+    this.keyRequests = new KeyRequests(this.meters, map, coordinator);
     this.transactions = this.#createTransactions();
-    const { meters } = this.keyRequests;
-    this.plain = new FastPath(context, coordinator, meters);
-    this.replicaReads = new ReplicaReader(context, this.plain, meters);
-    this.delivery = new HintDelivery(context);
-    this.repairScheduler = new RepairScheduler(context, map, {
-      periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
-      transferEntriesMin: options.transferEntriesMin,
-    });
-    this.purges = new PurgeMember(context, this.log);
-    this.corruptionRepairer = new CorruptionRepairer(context, this.purges);
+    this.replicaReads = new ReplicaReader(context, fastPath, this.meters);
     this.learner = this.#createLearner();
     loaded.expiring.ended.start(replica, loaded.rebuild);
     this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
@@ -206,16 +186,10 @@ export class Components {
     const voter = new Acceptor(engine, random, this.learner);
     const ownBacklog = () => this.#loadFigures();
     const reservations = new StopReservations({ map, clock, random, peers, ownBacklog });
-    const flushes = new FlushMember(context);
     this.feed = new ChangeFeed(context, { map, merger: this.merger, flushes, node: this });
-    this.corruptionRepairer.retainsRemovals = ({ number }) =>
-      this.feed.retention.retainedSince(number) !== undefined;
-    this.repairScheduler.comparison.beforeRebuilt = (rebuilt) => this.feed.copyRemovals(rebuilt);
     this.snapshotMember = this.#createSnapshotMember(flushes);
     this.cursors = new SavedCursors(context);
-    this.leases = this.#createLeases(flushes);
     this.responder = this.#createResponder(voter, reservations, flushes);
-    const requestWithin = requestSender.bind(undefined, map.self, this.responder, peers);
     this.control = new ControlPlane(options, {
       context,
       map,
@@ -226,7 +200,7 @@ export class Components {
       requestWithin,
       learner: this.learner,
       servers: this.servers,
-      readTransfer: () => this.repairScheduler.transfer,
+      readTransfer: () => repairs.transfer,
     });
     this.search = this.#createSearch(options);
     this.keyspaceChanges = this.#createKeyspaceChanges(store);
@@ -236,17 +210,10 @@ export class Components {
     const servesReads = () => store.served().reads !== 'none';
     const yieldsClients = () => this.conditions.findReasonToYield() !== undefined;
     this.cluster = new LiveClusterInfo({ map, identity, servesReads, yieldsClients });
-    const sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
     this.keyspaceRequests = new KeyspaceRequests(context, { map, coordinator, sendRequest });
     this.backup = new Backup(context, sendRequest, { write: store.write.bind(store), runOnPages });
     this.loads = this.#createLoads(runOnPages);
     this.snapshots = this.#createSnapshots(requestWithin);
-    this.tombstoneCollector = new TombstoneCollector(context, {
-      sendRequest,
-      member: this.purges,
-      baselines: this.repairScheduler.comparison.baselines,
-      restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
-    });
     this.sweeper = new Sweeper(context, runOnPages);
     startExpiryHorizon(context, map.time, options.expiryGraceMs);
     rollback.onRollback = () => this.#distrustDirectory(voter);
@@ -256,16 +223,31 @@ export class Components {
     this.startProgress = new StartProgress({ map, context, gossip: this.gossip, node: this });
   }
 
-  #createContext(
-    loaded: LoadedContext,
-    services: Omit<
-      LogContext,
-      keyof LoadedContext | 'partitioning' | 'primarySwitch' | 'transferRoom'
-    >,
-  ): LogContext {
-    const primarySwitch = new PrimarySwitch(loaded);
-    const transferRoom = new TransferRoom(loaded, () => isShrinking(this.map));
-    return { ...loaded, ...services, partitioning: this.partitioning, primarySwitch, transferRoom };
+  #createReplication(
+    services: Pick<ReplicationDependencies, 'clocks' | 'sendRequest'>,
+    flushes: FlushMember,
+    options: NodeOptions,
+  ): Replication {
+    const dependencies: ReplicationDependencies = {
+      ...services,
+      log: this.log,
+      merger: this.merger,
+      meters: this.meters,
+      listServed: () => this.map.topology.served,
+      isFlushing: (keyspace) => flushes.wasActiveSince(keyspace, this.host.clock.monotonicMs()),
+      retainsRemovals: ({ number }) => this.feed.retention.retainedSince(number) !== undefined,
+      beforeRebuilt: (rebuilt) => this.feed.copyRemovals(rebuilt),
+      announce: () => this.gossip.announce(),
+    };
+    return new Replication(this.context, dependencies, options);
+  }
+
+  /** Returns a function that sends a request to any member, including this node. */
+  #createRequestSender(budgetMs: number): SendRequest {
+    return (member, request) => {
+      if (member !== this.map.self) return callPeer(this.peers, member, request, budgetMs);
+      return new Promise((resolve) => this.responder.respond(request, resolve));
+    };
   }
 
   #createAddressGuard({ loaded, ...state }: LoadedState, { onRefused }: NodeOptions): AddressGuard {
@@ -288,25 +270,16 @@ export class Components {
   }
 
   #createLearner(): TopologyLearner {
-    const { comparison } = this.repairScheduler;
+    const { fastPath } = this.replication;
     return new TopologyLearner({
       map: this.map,
       host: this.host,
       context: this.context,
-      purges: this.purges,
-      onSwap: { before: () => this.plain.renew(), after: (old) => this.#followTopology(old) },
-      handedOver: () => comparison.handOver.handedOver(),
-      onSettled: () => this.repairScheduler.settle(),
+      replication: this.replication,
+      onSwap: { before: () => fastPath.renew(), after: (old) => this.#followTopology(old) },
       announce: () => this.gossip.announce(),
       passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
       passFormerBarriers: () => this.log.passFormerBarriers(),
-    });
-  }
-
-  #createLeases(flushes: FlushMember): Leases {
-    return new Leases(this.context, {
-      comparison: this.repairScheduler.comparison,
-      isFlushing: (keyspace) => flushes.wasActiveSince(keyspace, this.host.clock.monotonicMs()),
     });
   }
 
@@ -317,18 +290,12 @@ export class Components {
   ): Responder {
     return new Responder(this.context, {
       cursors: this.cursors,
-      fullDisk: new FullDiskNotice(this.context.engine, () => this.gossip.announce()),
       feed: this.feed.member,
       reservations,
       servers: this.servers,
       limits: this.limits,
-      coordinator: this.coordinator,
+      replication: this.replication,
       log: this.log,
-      leases: this.leases,
-      forwarded: this.plain.forwarded,
-      comparison: this.repairScheduler.comparison,
-      tables: this.repairScheduler.tableSender,
-      purges: this.purges,
       flushes,
       snapshots: this.snapshotMember,
       topologies: this.learner,
@@ -340,7 +307,8 @@ export class Components {
     return new OwnConditions({
       map: this.map,
       engine: this.context.engine,
-      isMovePaused: () => this.repairScheduler.isPaused,
+      isMovePaused: () => this.replication.repairs.isPaused,
+      listLinks: () => this.listLinks(),
       listOthers: () => [
         ...this.foreignClusters.listConditions(),
         ...(listProcessConditions?.() ?? []),
@@ -354,7 +322,10 @@ export class Components {
       log: this.context.log,
       own: this.ownConditions,
       served: () => store.served(),
-      listAdvice: () => this.control.listAdvice(),
+      listAdvice: () => [
+        ...findRestoreConditions(this.context, this.loads.restores),
+        ...this.control.listAdvice(),
+      ],
     });
   }
 
@@ -372,13 +343,14 @@ export class Components {
   #tick(nowMs: number): void {
     this.context.admission.pauses.recordTick(nowMs, { hasPeers: this.map.members.length > 1 });
     this.peers.tick(nowMs);
+    this.log.followerLags.tick(nowMs);
     this.control.tick(nowMs);
     this.identity.tick(nowMs);
-    this.responder.tick();
-    this.repairScheduler.tick();
+    this.replication.tick();
     this.conditions.tick(nowMs);
     this.feed.consumers.tick(nowMs);
     this.search.tick(nowMs);
+    this.loads.restores.tick(nowMs);
     this.context.rollback.save();
   }
 
@@ -396,8 +368,7 @@ export class Components {
 
   #createTransactions(): Transactions {
     const log = this.log;
-    const { meters } = this.keyRequests;
-    const transactions = new ClientTransactions(this.context, log, meters);
+    const transactions = new ClientTransactions(this.context, log, this.meters);
     return {
       setRunner: (runner) => log.setRunner(runner),
       submit: (request) => transactions.submit(request),
@@ -434,6 +405,7 @@ export class Components {
       calls: this.servers,
       limits: this.limits,
       runOnPages,
+      isInPurge: (at) => this.replication.isInPurge(at),
       timeLeadMs: () => this.map.time.leadMs(),
       findShortages: (keyspace, bytes) => this.control.room.findShortagesOfLoad(keyspace, bytes),
     });
@@ -475,10 +447,8 @@ export class Components {
 
   /** Updates the components after routing has switched to a new topology. */
   #followTopology(before: PlacedTopology): void {
-    this.context.replica.leases.reset();
+    this.replication.followTopology();
     this.feed.retention.follow();
-    this.repairScheduler.comparison.follow();
-    this.coordinator.extend();
     this.log.followTopology();
     this.context.expiring.followTopology(before);
     this.limits.followTopology();
@@ -491,28 +461,20 @@ export class Components {
   }
 
   #loadFigures(): LoadFigures {
-    const { gets, puts } = this.keyRequests.meters;
+    const { gets, puts } = this.meters;
     const outcomes = [gets.counts, puts.counts];
-    const hints = this.delivery.deliverable;
+    const hints = this.replication.deliverableHints;
     const { stalledGroups } = this.log.counters;
     const report = this.ownConditions.report();
     return collectLoadFigures(this.context, outcomes, { hints, report, stalledGroups });
   }
 
+  listLinks(): DataCenterLink[] {
+    const { clock, hints } = this.context;
+    return listDataCenterLinks({ map: this.map, peers: this.peers, log: this.log, clock, hints });
+  }
+
   changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
     return this.control.controller.change(change);
   }
-}
-
-/** Returns a function that sends a request to any member, including this node. */
-function requestSender(
-  self: MemberIndex,
-  responder: Responder,
-  peers: Peers,
-  budgetMs: number,
-): SendRequest {
-  return (member, request) => {
-    if (member !== self) return callPeer(peers, member, request, budgetMs);
-    return new Promise((resolve) => responder.respond(request, resolve));
-  };
 }

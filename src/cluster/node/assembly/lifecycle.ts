@@ -3,7 +3,7 @@
 
 import { sleep } from '../../../base/host/host.ts';
 import type { Address } from '../../../base/ids.ts';
-import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import type { Components } from './components.ts';
 
 /**
@@ -23,6 +23,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
     topology: node.learner,
     foreignClusters: node.foreignClusters,
     addressGuard: node.addressGuard,
+    leaseHolders: [node.replication, node.servers],
   };
   await node.feed.retention.load();
   await node.intents.search();
@@ -43,21 +44,17 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
   node.control.start();
   node.keyspaceEraser.follow();
   node.swapper.follow();
-  node.delivery.start();
-  node.repairScheduler.start();
-  node.corruptionRepairer.start();
-  node.tombstoneCollector.start();
+  node.replication.start();
 }
 
 /** Stops all work, and closes the engine. All requests of clients must have finished. */
 export async function stopComponents(node: Components): Promise<void> {
-  node.leases.close();
+  node.replication.closeReads();
   const guardClosed = node.addressGuard.close();
   const searchClosed = node.search.close();
   node.intents.close();
   node.loads.close();
   node.sweeper.close();
-  node.plain.hotKeys.close();
   node.context.fieldExpirer.close();
   await node.log.stop();
   node.gossip.leave();
@@ -68,11 +65,7 @@ export async function stopComponents(node: Components): Promise<void> {
   node.keyspaceEraser.close();
   node.swapper.close();
   await node.control.close();
-  node.delivery.close();
-  node.repairScheduler.close();
-  node.corruptionRepairer.close();
-  node.tombstoneCollector.close();
-  node.context.expiring.close();
+  node.replication.close();
   if (node.map.members.length > 1) await drainForwarded(node);
   await node.peers.close();
   node.snapshotMember.close();

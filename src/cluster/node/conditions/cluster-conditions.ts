@@ -32,7 +32,7 @@ export function findClusterConditions(map: ClusterMap): HealthCondition[] {
   return [
     ...members.flatMap(findStalledLeader),
     ...members.flatMap(findOverload),
-    ...runningLost.map(([index]) => describeLostNode(map.nameOf(index))),
+    ...runningLost.map(([index]) => describeLostNode(map, index)),
     ...findDisagreements({ self: map.self, members, keyspaces: map.topology.keyspaces }),
     ...findDistantClusterTime(map.time.lastingDistanceMs()),
     ...findMissingCopies(map),
@@ -133,8 +133,15 @@ function findDisagreements(known: ClusterFacts): HealthCondition[] {
   return [...clocks, ...numbers.map((number) => describeKeyspace(known, number))];
 }
 
-/** A lost member that still runs receives nothing, so it only sees the others as down. */
-function describeLostNode(name: string): HealthCondition {
+/** A lost member of this data center receives nothing, so it only sees the others as down. */
+function describeLostNode(map: ClusterMap, member: MemberIndex): HealthCondition {
+  const name = map.nameOf(member);
+  const dataCenter = map.dataCenterOf(member);
+  if (!map.present.some((each) => map.dataCenterOf(each) === dataCenter)) {
+    const problem = `${name} has tried to return, but the data center ${dataCenter} was given up`;
+    const advice = 'keep it stopped, or start it with --join and an empty data directory';
+    return { kind: 'lost-node', name, problem, advice };
+  }
   const advice =
     'stop it and keep its directory, or rejoin it under another name with a new --data';
   const problem = `${name} is running but was declared lost, so the cluster ignores it`;

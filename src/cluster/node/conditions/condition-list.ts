@@ -3,8 +3,14 @@
 import type { Log } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import { MAJORITY_COMMANDS } from '../data-centers/stopped-commands.ts';
 import { findMissingMembers, isInMinority } from '../reachability.ts';
-import type { ServedRequests } from '../served-requests.ts';
+import {
+  areAllServed,
+  type Extents,
+  reportExtents,
+  type ServedRequests,
+} from '../served-requests.ts';
 import { findBrokenLinks } from './broken-links.ts';
 import { findClusterConditions } from './cluster-conditions.ts';
 import {
@@ -14,6 +20,7 @@ import {
   type HealthCondition,
   sortConditions,
 } from './condition.ts';
+import { findAwayDataCenters, findLaggingDataCenters } from './data-center-conditions.ts';
 import type { OwnConditions } from './own-conditions.ts';
 import { describeReported, findReported, listReported } from './reported-conditions.ts';
 
@@ -25,6 +32,7 @@ const LOG_EVENTS: Partial<Record<ConditionKind, string>> = {
   clock: 'clock differs',
   copies: 'copies missing',
   'copies-given-up': 'copies missing',
+  'data-center-lag': 'data center lags',
   'disk-failing': 'disk unusable',
   'disk-frozen': 'disk unusable',
   'disk-read-only': 'disk unusable',
@@ -42,7 +50,7 @@ export interface ConditionSources {
   readonly log: Log;
   readonly own: OwnConditions;
   readonly served: () => ServedRequests;
-  /** Returns the notes on order, placement and scaling. */
+  /** Returns the conditions of restores, and the notes on order, placement and scaling. */
   readonly listAdvice: () => readonly HealthCondition[];
 }
 
@@ -62,6 +70,7 @@ export class ConditionList {
     const { map, listAdvice, served } = this.#sources;
     return sortConditions([
       ...findRefusals(map, served()),
+      ...findAwayDataCenters(map),
       ...findMissingMembers(map),
       ...this.#listOfRunningMembers(),
       ...listAdvice(),
@@ -120,6 +129,7 @@ export class ConditionList {
       ...own.list(),
       ...others.flatMap((member) => readReport(map, member)),
       ...findBrokenLinks(map),
+      ...findLaggingDataCenters(map),
       ...findClusterConditions(map),
     ];
   }
@@ -136,20 +146,34 @@ function readReport(map: ClusterMap, member: MemberIndex): HealthCondition[] {
   return [...reported, { kind: 'unreported', name, problem, advice }];
 }
 
-function findRefusals(
-  map: ClusterMap,
-  { reads, writes, hasQuorum }: ServedRequests,
-): HealthCondition[] {
+function findRefusals(map: ClusterMap, served: ServedRequests): HealthCondition[] {
+  const { majority } = reportExtents(served);
+  const isMajorityRefused = majority !== undefined && !areAllServed(majority);
+  if (areAllServed(served) && !isMajorityRefused) return [];
+  const name = map.nameOf(map.self);
+  const refusals = [
+    areAllServed(served) ? [] : describeRefusals(served),
+    isMajorityRefused ? describeMajorityRefusals(majority) : [],
+  ].flat();
+  const problem = `${name} rejects ${refusals.join(', and ')}`;
+  const areEnoughAlive = served.hasQuorum && served.majority.reads === 'all';
+  const advice = adviseOnRefusals(map, areEnoughAlive);
+  return [{ kind: 'requests-refused', name, problem, advice }];
+}
+
+function describeRefusals({ reads, writes }: Extents): string {
   const refusals = Object.entries({ reads, writes }).flatMap(([requests, extent]) => {
     return extent === 'all' ? [] : `${requests} of ${extent === 'none' ? 'all' : 'some'} keys`;
   });
-  if (refusals.length === 0) return [];
-  const name = map.nameOf(map.self);
-  const problem = `${name} rejects ${refusals.join(' and ')}`;
-  return [{ kind: 'requests-refused', name, problem, advice: adviseOnRefusals(map, hasQuorum) }];
+  return refusals.join(' and ');
 }
 
-function adviseOnRefusals(map: ClusterMap, hasQuorum: boolean): string {
+function describeMajorityRefusals({ reads, writes }: Extents): string {
+  const extent = reads === 'none' && writes === 'none' ? 'all' : 'some';
+  return `${extent} commands that need a majority (${MAJORITY_COMMANDS})`;
+}
+
+function adviseOnRefusals(map: ClusterMap, areEnoughAlive: boolean): string {
   if (isInMinority(map)) return 'if another node serves, send the clients there';
-  return hasQuorum ? 'make the disks of more nodes work' : 'bring the missing nodes back';
+  return areEnoughAlive ? 'make the disks of more nodes work' : 'bring the missing nodes back';
 }

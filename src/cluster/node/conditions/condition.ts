@@ -33,6 +33,8 @@ const RULES = {
   'requests-refused': { severity: 'critical' },
   'stalled-leader': { severity: 'critical' },
   overloaded: { severity: 'critical' },
+  'data-center-away': { severity: 'warning' },
+  'data-center-lag': { severity: 'warning' },
   minority: { severity: 'warning' },
   down: { severity: 'warning' },
   unreachable: { severity: 'warning' },
@@ -61,6 +63,8 @@ const RULES = {
   'other-cluster': { severity: 'warning' },
   'copied-disk': { severity: 'warning' },
   'set-aside': { severity: 'warning' },
+  'unfinished-restore': { severity: 'warning' },
+  restoring: { severity: 'note' },
   // A cluster that never had more nodes is in its intended state.
   copies: { severity: 'note' },
   order: { severity: 'note' },
@@ -81,8 +85,10 @@ export interface ConditionText {
 
 export interface HealthCondition extends ConditionText {
   readonly kind: ConditionKind;
-  /** The node, the address or the keyspace that the condition concerns. */
+  /** The node, the data center, the address or the keyspace that the condition concerns. */
   readonly name: string;
+  /** The command with which the advice ends, for a data center that is lost for good. */
+  readonly command?: string;
 }
 
 export function formatCondition({ problem, advice }: ConditionText): string {

@@ -2,9 +2,12 @@
 // The node is judged by its work: whether its writes reach the disk, and whether its connections
 // carry full frames. Its heartbeats prove neither.
 
+import type { NodeEngine } from '../../../dynamo/local-data/node-engine.ts';
 import type { SelfReport } from '../../../dynamo/membership/gossip-message.ts';
-import type { DiskFault, Engine } from '../../../parts/storage/engine.ts';
+import type { DiskFault } from '../../../parts/storage/engine.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import type { DataCenterLink } from '../data-center-lag.ts';
+import { reportLags } from '../data-centers/reported-lags.ts';
 import { listBrokenLinks } from './broken-links.ts';
 import {
   describeReported,
@@ -32,8 +35,9 @@ const OTHER_SOURCES_INTERVAL_MS = 2_000;
 
 export interface OwnConditionSources {
   readonly map: ClusterMap;
-  readonly engine: Pick<Engine, 'condition'>;
+  readonly engine: Pick<NodeEngine, 'condition'>;
   readonly isMovePaused: () => boolean;
+  readonly listLinks: () => readonly DataCenterLink[];
   /** Returns the conditions of the node's identity, and of the process around the node. */
   readonly listOthers: () => readonly OwnCondition[];
 }
@@ -57,11 +61,13 @@ export class OwnConditions {
   }
 
   report(): SelfReport {
-    const { map } = this.#sources;
+    const { listLinks, map } = this.#sources;
     if (map.clock.monotonicMs() - this.#others.atMs >= OTHER_SOURCES_INTERVAL_MS) this.refresh();
+    const lags = reportLags(map, listLinks());
     return {
       conditions: encodeKinds(this.#listStorageKinds()) | this.#others.bits,
       brokenLinks: listBrokenLinks(map),
+      ...(lags.length > 0 && { lags }),
     };
   }
 

@@ -1,15 +1,15 @@
 // The components of a node that change the topology: the proposer, the controller, and everything
 // that requests changes from the controller. No client request passes through them.
 
+import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
+import type { RepairScheduler } from '../../../dynamo/replication/repair/repair-scheduler.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
 import type { Acceptor } from '../../consensus/acceptor.ts';
 import { Proposer } from '../../consensus/proposer.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { HealthCondition } from '../conditions/condition.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
-import type { RepairScheduler } from '../repair-scheduler.ts';
 import type { ServerLink } from '../server-link.ts';
 import { Controller } from './decisions/controller.ts';
 import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
@@ -23,7 +23,7 @@ import { AddressUpdater } from './members/address-updater.ts';
 import { DiskSurvey } from './members/disk-survey.ts';
 import { MemberChanges } from './members/member-changes.ts';
 import { MoveProgress } from './members/move-progress.ts';
-import { adviseConversion } from './members/placement-advice.ts';
+import { adviseAddition, adviseConversion } from './members/placement-advice.ts';
 import { RoomGuard } from './members/room-guard.ts';
 import type { StopReservations } from './members/stop-reservations.ts';
 import { TransferSurvey } from './members/transfer-survey.ts';
@@ -150,7 +150,7 @@ export class ControlPlane {
   }
 
   listAdvice(): HealthCondition[] {
-    const advice = adviseConversion(this.#map.topology);
+    const advice = [...adviseAddition(this.#map.topology), ...adviseConversion(this.#map.topology)];
     return [...advice, ...this.#loadAdvice.listAdvice(), ...(this.#scaler?.listAdvice() ?? [])];
   }
 

@@ -6,11 +6,8 @@ import { actorOf } from '../../../dynamo/causality/dot.ts';
 import { firstStrippableMs, stripExpired } from '../../../dynamo/causality/expired-values.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../../dynamo/causality/siblings.ts';
-import {
-  DYING_MARK,
-  EXPIRING_FIELDS_MARK,
-} from '../../../dynamo/replication/replica/entry-marks.ts';
-import { HINTS_KEYSPACE } from '../../../dynamo/replication/replica/hint-store.ts';
+import { DYING_MARK, EXPIRING_FIELDS_MARK } from '../../../dynamo/local-data/entry-marks.ts';
+import { HINTS_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
 import { encodeValue } from '../../../parts/datatypes/envelope.ts';
 import { NEVER } from '../../../parts/storage/expiry-filter.ts';
 import { OBJECT_FILTER } from './object-filter.ts';

@@ -13,8 +13,8 @@ import {
 import { decodeObject, encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { STUB_EXPIRY } from '../../../dynamo/causality/stub.ts';
-import { marksOfKey, marksOfObject } from '../../../dynamo/replication/replica/entry-marks.ts';
-import { HINTS_KEYSPACE } from '../../../dynamo/replication/replica/hint-store.ts';
+import { marksOfKey, marksOfObject } from '../../../dynamo/local-data/entry-marks.ts';
+import { HINTS_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
 import {
   type ExpiryFilter,
   NEVER,

@@ -8,11 +8,13 @@ import { crc32 } from '../../../base/checksum.ts';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
 import type { FeedRequest } from '../../../dynamo/protocol/messages/feed-messages.ts';
-import type { RebuiltSlots } from '../../../dynamo/replication/repair/comparison.ts';
-import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { refuseAfterFailure } from '../transport/responder.ts';
+import { refuseAfterFailure } from '../../../dynamo/protocol/messages/refusals.ts';
+import { callPeer, type PeerResponse } from '../../../dynamo/protocol/peers.ts';
+import type {
+  RebuiltSlots,
+  ReplicationContext,
+} from '../../../dynamo/replication/replica/context.ts';
 import { Consumers, type Registration } from './consumers.ts';
 import {
   type Cursor,

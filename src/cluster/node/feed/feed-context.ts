@@ -3,8 +3,8 @@
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { Merger } from '../../../dynamo/merge/merger.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import type { PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
 import type { FeedRequest } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { PeerResponse } from '../../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
 import type { ChunkPortion } from '../../keyspace/slot-reads/collection-parts.ts';

@@ -3,6 +3,10 @@
 // Invariants: a reply has only durable data, whatever the durability of the keyspace, so that no
 // power cut takes back what a consumer has seen. Keys are listed and read only in the topology of
 // the sender. They are not read during a flush, which drops keys without a removal.
+//
+// A logged write may be acknowledged before this node has applied it (replica/key-marks.ts). So its
+// keys are listed as changed, and their read waits. An open intent therefore holds up only the
+// consumers that read one of its keys.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
@@ -44,14 +48,14 @@ export class FeedMember {
     this.#retention = retention;
   }
 
-  /** Rejects with NO_ANSWER, OVERLOADED, or the errors of the engine. */
+  /** Rejects with NO_ANSWER, OVERLOADED, UNDECIDED_TRANSACTION, or the errors of the engine. */
   async respond(request: FeedRequest, senderNode: number): Promise<FeedReply> {
     if (request.kind === 'feed-share') return this.#share(request);
-    const { admission, clock, engine, flushes, view } = this.#context;
+    const { clock, engine, flushes, view } = this.#context;
     const sender = view.memberNumbered(senderNode);
     const beganMs = clock.monotonicMs();
     this.#checkEpoch(request);
-    const reply = await admission.run('scan', 0, () => this.#run(request, sender));
+    const reply = await this.#run(request, sender);
     await engine.whenDurable(engine.lastSequence());
     this.#checkEpoch(request);
     if (flushes.wasActiveSince(request.keyspace, beganMs)) throw FLUSHING;
@@ -72,24 +76,33 @@ export class FeedMember {
       case 'feed-read':
         return this.#read(request, sender);
       case 'feed-store':
-        return this.#store(request);
+        return this.#admit(() => this.#store(request));
       case 'feed-list-removals':
-        return this.#listRemovals(request);
+        return this.#admit(() => this.#listRemovals(request));
     }
   }
 
+  /** A request takes its permit after the wait for marks, so that it keeps no other scan out. */
+  async #admit(work: () => Promise<FeedReply>): Promise<FeedReply> {
+    return await this.#context.admission.run('scan', 0, work);
+  }
+
   async #list(request: ListChanges, sender: MemberIndex | undefined): Promise<FeedReply> {
-    const { engine, rebuild, replica, rollback, watermarks } = this.#context;
+    const { marks } = this.#context.replica;
+    const unapplied = await marks.listUnappliedKeys(request.keyspace, { sender });
+    return await this.#admit(() => this.#listChanges(request, unapplied));
+  }
+
+  async #listChanges(request: ListChanges, unapplied: readonly KeyAt[]): Promise<FeedReply> {
+    const { engine, rebuild, rollback, watermarks } = this.#context;
     const { keyspace } = request;
-    await replica.marks.whenAllApplied(keyspace, { sender });
     const state = rollback.settledState;
     const rebuilding = rebuild.slotsIn(keyspace).spans();
     const since = request.since === undefined ? 0 : rollback.sequenceOf(request.since);
-    const listed = await listChangedKeys(
-      this.#context,
-      request,
-      engine.transfers.rewind(since ?? 0),
-    );
+    const listed = await listChangedKeys(this.#context, request, {
+      since: engine.transfers.rewind(since ?? 0),
+      unapplied,
+    });
     return {
       kind: 'feed-listed',
       ...listed,
@@ -105,11 +118,18 @@ export class FeedMember {
   async #read({ keyspace, keys }: ReadStates, sender: MemberIndex | undefined): Promise<FeedReply> {
     const { clock, replica, requestMs } = this.#context;
     const endMs = clock.monotonicMs() + requestMs / 4;
-    await replica.marks.whenAllApplied(keyspace, { sender });
+    const wanted = keys.map(({ slot, key }) => ({ keyspace, slot, key }));
+    const options = { sender, needsMajority: true };
+    await Promise.all(wanted.flatMap((at) => replica.marks.whenApplied(at, options) ?? []));
+    return await this.#admit(() => this.#readStates(wanted, endMs));
+  }
+
+  async #readStates(keys: readonly KeyAt[], endMs: number): Promise<FeedReply> {
+    const { clock } = this.#context;
     const states: ReplicaState[] = [];
     let bytes = 0;
-    for (const { slot, key } of keys) {
-      const state = await this.#readState({ keyspace, slot, key });
+    for (const at of keys) {
+      const state = await this.#readState(at);
       states.push(state);
       bytes += state.object.length;
       if (bytes >= OBJECTS_BYTES || clock.monotonicMs() >= endMs) break;
@@ -129,10 +149,15 @@ export class FeedMember {
 
   async #store({ keyspace, objects }: StoreStates): Promise<FeedReply> {
     const { replica, stalls, view } = this.#context;
+    const configured = view.keyspace(keyspace);
+    let sequence = 0;
     await fanOut(objects, WRITE_CONCURRENCY, async ({ slot, key, object }) => {
-      const merge = () => replica.merge(view.keyspace(keyspace), { keyspace, slot, key }, object);
-      await stalls.run(object.length, merge);
+      const at = { keyspace, slot, key };
+      const merge = () => replica.merge(configured, at, object, { source: 'other-nodes' });
+      const merged = await stalls.run(object.length, merge);
+      sequence = Math.max(sequence, merged.sequence);
     });
+    await replica.whenVisible(configured, { sequence });
     return { kind: 'feed-stored' };
   }
 

@@ -10,6 +10,7 @@ import { descends } from '../../../dynamo/causality/version-vector.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
+import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import type { ListedChanges } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { mayHaveLostHistory } from '../../topology/disk-histories.ts';
@@ -38,6 +39,11 @@ export interface Selection extends ValueSelection {
   readonly database: number;
   readonly prefix: Buffer;
   mayRead(key: Buffer): boolean;
+  /**
+   * Whether the reader will fail at this value. A step ends before such a changed key, unless that
+   * is its first, so that the reader can report the failure before it has sent anything else.
+   */
+  isRefused?(key: Buffer, newest: ChunkValue): boolean;
 }
 
 export class FeedStep {
@@ -78,13 +84,14 @@ export class FeedStep {
     const { listing, reason } = await this.#listOrReset(isStart);
     if (reason !== undefined) yield { kind: 'reset', reason };
     const pass = this.cursor.pass ?? this.#beginPass(listing, reason !== undefined);
-    const { mayRead } = this.#selection;
+    const { mayRead, isRefused } = this.#selection;
     const pace = new CollectionPace(this.cursor.paced, this.#beganMs);
     const createEvents = () =>
       new KeyEvents(this.#participants, this.#selection, { hasDeletes: !pass.isCopy, pace });
     const stop = yield* emit(
       createEvents(),
       listing.keys.filter(({ key }) => mayRead(key)),
+      isRefused,
     );
     for (const key of pace.listDue()) if (!mayRead(key)) pace.forget(key);
     const due = pace.listDue().map(toChangedKey);
@@ -189,15 +196,21 @@ export async function* readStates(
   }
 }
 
-/** Yields the events of the keys. Returns the last key if the step is full before their end. */
+/** Yields the events of the keys. Returns the last key if the step ends before their end. */
 async function* emit(
   events: KeyEvents,
   keys: readonly ChangedKey[],
+  isRefused?: Selection['isRefused'],
 ): AsyncGenerator<KeyEvent, ChangedKey | undefined> {
   for (let done = 0, count = FIRST_READ_KEYS; done < keys.length; ) {
     const states = await readMonotonically(events.participants, keys.slice(done, done + count));
     for (const index of states.keys()) {
-      yield* events.of(states, index);
+      for await (const event of events.of(states, index)) {
+        const newest = event.kind === 'key' ? event.values[0] : undefined;
+        const { key } = keys[done] as ChangedKey;
+        if (done > 0 && newest !== undefined && isRefused?.(key, newest)) return keys[done - 1];
+        yield event;
+      }
       if (events.bytes >= STEP_BYTES) return keys[done];
       done += 1;
     }

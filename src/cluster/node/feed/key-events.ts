@@ -1,10 +1,13 @@
 // Turns the states of keys into the events of the feed. The pages of a collection are read from its
 // leader, which shows them at one position of the log (leader/maintenance/chunks.ts).
 
+import { printable } from '../../../base/byte-text.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { STUB_EXPIRY } from '../../../dynamo/causality/stub.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
+import { visibleSiblings } from '../../../dynamo/objects/expiring-head.ts';
+import { mergedValues } from '../../../dynamo/objects/merged-values.ts';
 import {
   CHUNK_BYTES,
   type Chunk,
@@ -12,12 +15,14 @@ import {
   encodeCursor,
   readChunk,
 } from '../../../dynamo/protocol/messages/collection-chunks.ts';
-import { mergedValues } from '../../../dynamo/replication/quorum/merged-values.ts';
-import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import { StringAssembly } from '../../../dynamo/replication/strings/string-assembly.ts';
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import { isPagedString, NO_PAGES, sizeOfValue } from '../../../parts/datatypes/envelope.ts';
-import type { ChunkPortion } from '../../keyspace/slot-reads/collection-parts.ts';
+import {
+  type ChunkPortion,
+  isPageMissing,
+  refuseDamagedKey,
+} from '../../keyspace/slot-reads/collection-parts.ts';
 import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
 import { hasPagedSibling } from '../../keyspace/slot-reads/whole-strings.ts';
 import type { CollectionPace } from './collection-pace.ts';
@@ -53,6 +58,8 @@ export interface ValueSelection {
   readonly isWanted?: (newest: ChunkValue) => boolean;
   /** Set if a client waits for the events. Collections are then read without any pause. */
   readonly isUrgent?: boolean;
+  /** Whether a collection whose pages were lost with a member counts as absent. */
+  readonly skipsDamagedKeys?: boolean;
 }
 
 export interface EventOptions {
@@ -67,7 +74,7 @@ export class KeyEvents {
   readonly #selection: ValueSelection;
   readonly #options: EventOptions;
   readonly #nowMs: number;
-  readonly #firstChunks = new Map<KeyState, ChunkPortion>();
+  readonly #firstChunks = new Map<KeyState, ChunkPortion | 'damaged'>();
 
   constructor(participants: Participants, selection: ValueSelection, options: EventOptions) {
     this.#selection = selection;
@@ -144,19 +151,36 @@ export class KeyEvents {
     await Promise.all(fetches);
   }
 
-  #fetchChunk(cursor: Buffer): Promise<ChunkPortion> {
+  async #fetchChunk(cursor: Buffer): Promise<ChunkPortion | 'damaged'> {
     const { context, scope } = this.participants;
     const { backup } = context.node;
-    return this.#selection.isUrgent
-      ? backup.readChunk(scope.keyspace, cursor)
-      : backup.chunk(scope.keyspace, cursor);
+    try {
+      return await (this.#selection.isUrgent
+        ? backup.readChunk(scope.keyspace, cursor)
+        : backup.chunk(scope.keyspace, cursor));
+    } catch (error) {
+      if (isPageMissing(error)) return 'damaged';
+      throw error;
+    }
+  }
+
+  /** Unless a member is gone and all others are up, a repair may still bring the page back. */
+  *#skipDamagedKey(key: Buffer): Generator<KeyEvent> {
+    const { log, view } = this.participants.context;
+    const members = Array.from({ length: view.memberCount }, (_, member) => member);
+    const present = members.filter((member) => view.isPresent(member));
+    const isFinal = present.length < members.length && present.every((each) => view.isAlive(each));
+    if (!isFinal || !this.#selection.skipsDamagedKeys) refuseDamagedKey(key);
+    log.warn('damaged key not indexed', { key: printable(key) });
+    yield* this.#finish(key, [], 0);
   }
 
   async *#readCollection(state: KeyState): AsyncGenerator<KeyEvent> {
-    let fetched = this.#firstChunks.get(state) as ChunkPortion;
+    let fetched = this.#firstChunks.get(state) as ChunkPortion | 'damaged';
     this.#firstChunks.delete(state);
     let pageBytes = 0;
     for (;;) {
+      if (fetched === 'damaged') return yield* this.#skipDamagedKey(state.key);
       if (fetched.parts.length === 0) throw INTERRUPTED;
       const { pages, value } = readChunk(
         new ByteReader(readPart(new ByteReader(fetched.parts)).items),

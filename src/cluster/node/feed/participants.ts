@@ -12,6 +12,7 @@ import type {
   InKeyspace,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import { mayCountRebuilding } from '../../../dynamo/protocol/quorum-requirement.ts';
+import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { Pass } from './cursor.ts';
 import { type FeedContext, listReachable } from './feed-context.ts';
 import { TOPOLOGY_CHANGING } from './feed-member.ts';
@@ -27,6 +28,7 @@ export class Participants {
   readonly members: Set<MemberIndex>;
   readonly #pass: Pass | undefined;
   #lastRefusal = '';
+  #hasMetIntent = false;
 
   constructor(context: FeedContext, keyspace: KeyspaceNumber, pass: Pass | undefined) {
     this.context = context;
@@ -59,6 +61,7 @@ export class Participants {
     if (response.kind === expected) return response as Extract<FeedReply, { kind: Kind }>;
     if (response.kind === 'refused')
       this.#lastRefusal = ` (${map.nameOf(member)}: ${response.why})`;
+    this.#hasMetIntent ||= reportsUndecided(response);
     if (clock.monotonicMs() - sentMs > requestMs / 2) timedOutMs.set(member, clock.monotonicMs());
     this.members.delete(member);
     return undefined;
@@ -85,7 +88,9 @@ export class Participants {
   }
 
   noMajority(slot: Slot): KvorumError {
-    const why = `the feed needs a majority of the replicas of slot ${slot}${this.#lastRefusal}`;
+    const why = this.#hasMetIntent
+      ? UNDECIDED_TRANSACTION.message
+      : `the feed needs a majority of the replicas of slot ${slot}${this.#lastRefusal}`;
     const fix = 'Try again with the same cursor; "kvorum status" shows which nodes are down.';
     return new KvorumError('NO_ANSWER', why, fix);
   }

@@ -5,7 +5,7 @@
 import { fanOut } from '../../../base/fan-out.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
 import type { ScanPosition } from '../../../dynamo/protocol/messages/feed-messages.ts';
-import type { RebuiltSlots } from '../../../dynamo/replication/repair/comparison.ts';
+import type { RebuiltSlots } from '../../../dynamo/replication/replica/context.ts';
 import type { FeedContext } from './feed-context.ts';
 import type { Retention } from './retention.ts';
 

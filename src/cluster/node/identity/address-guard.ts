@@ -6,6 +6,8 @@
 // - A member that responds at one address is not accepted at another.
 // - A node without a UUID takes one only from the cluster that its list describes.
 // - A node whose place or address another process has serves no clients.
+// - A lost node of another data center is told so, and ends. With its neighbours, it would
+//   otherwise acknowledge writes that no survivor ever gets.
 //
 // The guard asks and answers with introductions (protocol/wire/introduction.ts), whose frames have
 // no other effect.
@@ -14,6 +16,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Host, Sender, Timer } from '../../../base/host/host.ts';
 import { type Address, uuidFromBytes } from '../../../base/ids.ts';
+import { LOSS_NOTICE_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
 import {
@@ -29,17 +32,21 @@ import {
   writeHeader,
 } from '../../../dynamo/protocol/wire/wire.ts';
 import type { RollbackDetector } from '../../../dynamo/replication/replica/recovery/rollback-detector.ts';
+import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import { type ConditionText, formatCondition } from '../conditions/condition.ts';
 import type { OwnCondition } from '../conditions/reported-conditions.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
 import {
+  DECLARED_LOST,
   describeCopy,
+  describeLoss,
   describeLostAddress,
   describeMove,
   describeTakenAddress,
   describeTwin,
   describeUnlistedCluster,
+  lostNodeError,
   refusedCopyError,
 } from './copy-advice.ts';
 import type { LastAddress } from './last-address.ts';
@@ -66,9 +73,11 @@ export interface AddressGuardDependencies extends Pick<Host, 'clock' | 'log'> {
   readonly lastAddress: LastAddress;
   readonly rollback: RollbackDetector;
   readonly send: (to: Address, frame: Buffer) => void;
-  /** Called at most once, if the directory is a copy. The node must be closed. */
+  /** Called at most once, if the directory is a copy or lost. The node must be closed. */
   readonly onRefused: ((error: KvorumError) => void) | undefined;
 }
+
+type IntroductionParts = Pick<Introduction, 'standing'> & Partial<Introduction>;
 
 export class AddressGuard {
   readonly #dependencies: AddressGuardDependencies;
@@ -88,6 +97,8 @@ export class AddressGuard {
   /** The write of a refusal or of an admission, while it is under way. A refusal stays. */
   #ending: Promise<void> | undefined;
   #isClosed = false;
+  /** Whether a member has told this node that it is declared lost. */
+  #isLost = false;
   /** When this node has last followed the members that have moved. */
   #followedMs = Number.NEGATIVE_INFINITY;
   readonly #admitted = Promise.withResolvers<void>();
@@ -105,10 +116,10 @@ export class AddressGuard {
     const lineage = new Lineage({ identity, lastAddress, map });
     this.#lineage = lineage;
     this.#leftBehind = new LeftBehind({ lastAddress, lineage, map });
-    const { contacts, directoryCreatedMs, movedFrom: previous } = lastAddress;
+    const { contacts, current, directoryCreatedMs, movedFrom: previous, resolveHost } = lastAddress;
     if (previous === undefined) this.#admitted.resolve();
     else {
-      const options = { ...contacts, directoryCreatedMs, previous };
+      const options = { ...contacts, current, directoryCreatedMs, previous, resolveHost };
       this.#move = new OwnMove({ identity, lineage, map, rollback }, options);
     }
   }
@@ -129,7 +140,7 @@ export class AddressGuard {
 
   /** Whether this node must send no gossip, so that no member takes it for alive. */
   get isMuted(): boolean {
-    return this.#move !== undefined || this.#ownAddress.isTaken;
+    return this.#move !== undefined || this.#ownAddress.isTaken || this.#isLost;
   }
 
   get isSuspended(): boolean {
@@ -153,6 +164,7 @@ export class AddressGuard {
   /** Why this node serves no clients, and what to do; undefined if it serves them. */
   get suspension(): ConditionText | undefined {
     const name = this.#name;
+    if (this.#isLost) return describeLoss(name);
     if (this.#move !== undefined) {
       const verdict = this.#verdict;
       return describeMove(name, 'why' in verdict ? verdict.why : 'it is being admitted');
@@ -165,7 +177,7 @@ export class AddressGuard {
   listConditions(): OwnCondition[] {
     const { suspension } = this;
     const refused = this.#refused.list();
-    if (suspension === undefined) return refused;
+    if (suspension === undefined || this.#isLost) return refused;
     return [{ kind: 'copied-disk', name: this.#name, ...suspension }, ...refused];
   }
 
@@ -213,7 +225,7 @@ export class AddressGuard {
       // An empty node gets the addresses of the members, and takes the UUID if they fit its list.
       const isEmpty = !hasUuid && identity.bytes !== undefined;
       if (isEmpty || map.isRunning(member)) {
-        this.#notify(header, from.address, 'member');
+        this.#notify(header, from.address, { standing: 'member' });
         return false;
       }
     }
@@ -223,7 +235,19 @@ export class AddressGuard {
 
   /** Tells a node of another cluster that it has reached the wrong node. */
   notifyStranger(header: FrameHeader, address: Address): void {
-    this.#notify(header, address, 'stranger');
+    this.#notify(header, address, { standing: 'stranger' });
+  }
+
+  /** Responds to a frame of a member that was declared lost. */
+  notifyLostMember(header: FrameHeader, address: Address): void {
+    const { map } = this.#dependencies;
+    const member = map.memberNumbered(header.sender) as MemberIndex;
+    const isFar = map.dataCenterOf(member) !== map.dataCenterOf(map.self);
+    if (isFar && header.release >= LOSS_NOTICE_RELEASE && this.#standing === 'member') {
+      const { peerAddress } = map.members[member] as ClusterMember;
+      const members = [{ number: header.sender, peerAddress, isUp: false, seen: NO_DISK_STATE }];
+      this.#notify(header, address, { standing: 'survivor', members });
+    }
   }
 
   /** Asks a node of another branch about itself, if that branch may have left this node behind. */
@@ -337,10 +361,14 @@ export class AddressGuard {
       this.#reportLostAddress(from.address);
       return;
     }
+    if (introduction.standing === 'survivor') {
+      this.#considerLoss(header, introduction);
+      return;
+    }
     const isBranch = this.#lineage.isBranch(header.clusterUuid);
     if (identity.conflictsWith(header.clusterUuid) && !isBranch) return;
     this.#lineage.record(header, introduction);
-    if (this.#move !== undefined) this.#move.recordIntroduction(header, introduction, from.address);
+    if (this.#move !== undefined) this.#move.recordIntroduction(header, introduction, from);
     else if (identity.bytes === undefined) {
       // A node without a UUID knows nothing of its cluster yet, so it cannot admit anybody.
       if (introduction.standing === 'member') this.#considerCluster(header, introduction, from);
@@ -353,6 +381,31 @@ export class AddressGuard {
     }
     // A refusal waits for the next round, which tells the others of it.
     if (this.#move?.judge().kind === 'join') this.#judge(this.#move);
+  }
+
+  /**
+   * Only a present member of this cluster can end this node. A clone has another UUID, and two
+   * sides that have given each other up must both go on.
+   */
+  #considerLoss({ clusterUuid, sender }: FrameHeader, { members: [lost] }: Introduction): void {
+    const { identity, map } = this.#dependencies;
+    const member = map.memberNumbered(sender);
+    if (member === undefined || !map.isPresent(member) || lost?.number !== map.selfNumber) return;
+    // A node with an empty disk has no UUID, so its address must tell whether it is meant.
+    const isMeant =
+      identity.bytes === undefined
+        ? lost.peerAddress === this.#address
+        : clusterUuid?.equals(identity.bytes) === true;
+    if (!isMeant || this.#isLost || this.#ending !== undefined || this.#isClosed) return;
+    this.#isLost = true;
+    this.#ending = this.#endAsLost(map.nameOf(member));
+  }
+
+  async #endAsLost(informant: string): Promise<void> {
+    const { lastAddress, log, onRefused } = this.#dependencies;
+    await lastAddress.recordLoss();
+    log.error('suspended', { member: informant, why: DECLARED_LOST });
+    onRefused?.(lostNodeError(this.#name));
   }
 
   #answer({ sender }: FrameHeader, { members }: Introduction, { address }: Sender): void {
@@ -433,21 +486,21 @@ export class AddressGuard {
   }
 
   /** Responds to a refused frame. */
-  #notify(header: FrameHeader, address: Address, standing: Standing): void {
+  #notify(header: FrameHeader, address: Address, notice: IntroductionParts): void {
     const { clock, map } = this.#dependencies;
     const nowMs = clock.monotonicMs();
     const key = map.memberNumbered(header.sender) ?? -1;
     const isDue = nowMs - (this.#noticeMs.get(key) ?? Number.NEGATIVE_INFINITY) >= ROUND_MS;
     if (!isDue) return;
     this.#noticeMs.set(key, nowMs);
-    this.#send(address, { standing });
+    this.#send(address, notice);
   }
 
   #ask(address: Address): void {
     this.#send(address, { standing: this.#standing, isQuestion: true });
   }
 
-  #send(to: Address, parts: Pick<Introduction, 'standing'> & Partial<Introduction>): void {
+  #send(to: Address, parts: IntroductionParts): void {
     const { identity, lastAddress, map, rollback, send } = this.#dependencies;
     const members = map.members.map(({ peerAddress }, member) => ({
       number: map.nodeNumber(member),

@@ -17,6 +17,22 @@ export function refusedCopyError(name: string, why: string): KvorumError {
   return new KvorumError('BAD_OPTION', `this data directory is a copy of ${name}: ${why}`, fix);
 }
 
+/** Why a lost node is refused, as the file `address` records it. */
+export const DECLARED_LOST = 'its cluster has declared it lost';
+
+export function lostNodeError(name: string): KvorumError {
+  const fix =
+    'Disable its service. To add it again, start it with --join and an empty data directory, and ' +
+    'run kvorum data-center add. To read the writes that only this directory has, run kvorum ' +
+    'clone on it (docs/operating/backup.md).';
+  return new KvorumError('BAD_OPTION', `${name} may not run, because ${DECLARED_LOST}`, fix);
+}
+
+export function describeLoss(name: string): ConditionText {
+  const advice = 'stop it, and start it with --join and an empty data directory';
+  return { problem: `${name} serves no clients, because ${DECLARED_LOST}`, advice };
+}
+
 export function describeMove(name: string, why: string): ConditionText {
   const remedy =
     'start most members and give it their current addresses, or run kvorum clone with the ' +

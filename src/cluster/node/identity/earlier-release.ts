@@ -7,15 +7,16 @@
 //
 // A single node can have run both releases without either trace, and then counts as 0.1.0.
 
+import type { NodeEngine } from '../../../dynamo/local-data/node-engine.ts';
 import { hasNodeRecordAfterFirstRelease } from '../../../log/leader/log/log-store.ts';
-import { type Engine, isCorruption } from '../../../parts/storage/engine.ts';
+import { isCorruption } from '../../../parts/storage/engine.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
 
 /**
  * Whether the directory has last run release 0.1.0. This release leaves the same traces as 0.2.0,
  * so the answer is valid only before its first write.
  */
-export async function hasLastRunFirstRelease(engine: Engine): Promise<boolean> {
+export async function hasLastRunFirstRelease(engine: NodeEngine): Promise<boolean> {
   if (engine.lastSequence() === 0) return false;
   const { topology } = engine.identity;
   if (topology !== undefined && decodeTopology(topology).hasTwoPhaseCommit) return false;

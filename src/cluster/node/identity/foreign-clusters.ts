@@ -11,9 +11,9 @@ import {
   type Slot,
   uuidFromBytes,
 } from '../../../base/ids.ts';
+import type { NodeEngine } from '../../../dynamo/local-data/node-engine.ts';
 import type { GossipMessage } from '../../../dynamo/membership/gossip-message.ts';
 import { type FrameHeader, readMessage } from '../../../dynamo/protocol/wire/wire.ts';
-import type { Engine } from '../../../parts/storage/engine.ts';
 import { type ClusterMember, isPresent } from '../../topology/topology.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -43,7 +43,7 @@ export interface ForeignClustersDependencies {
   readonly log: Log;
   /** Sends a request for the topology, as a node without a UUID would. */
   readonly requestTopology: (from: Address) => void;
-  readonly engine: Pick<Engine, 'countOf' | 'digests'>;
+  readonly engine: Pick<NodeEngine, 'countOf' | 'digests'>;
   /** Called at most once. The node rejects clients from then on, and must be closed. */
   readonly onRejoin: ((rejoin: Rejoin) => void) | undefined;
 }

@@ -15,7 +15,8 @@ import { type AgreedTopology, type ClusterMember, isPresent } from '../../topolo
 import type { ClusterMap } from '../cluster-map.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
-import { refusedCopyError } from './copy-advice.ts';
+import { DECLARED_LOST, lostNodeError, refusedCopyError } from './copy-advice.ts';
+import type { ResolveHost } from './host-names.ts';
 import type { Contacts } from './own-move.ts';
 
 type RecordHost = Pick<Host, 'disk' | 'log'>;
@@ -47,8 +48,9 @@ export class LastAddress {
   /** The peer address with which the node has started. */
   readonly current: Address;
   readonly contacts: Contacts;
-  /** See NodeOptions. */
+  /** See NodeOptions for this field and the next. */
   readonly directoryCreatedMs: number | undefined;
+  readonly resolveHost: ResolveHost | undefined;
   /** The peer addresses in the member list that the previous start did not have. */
   newlyListed: readonly Address[] = [];
   /** Where the directory has last worked; undefined unless the node has moved. */
@@ -63,9 +65,10 @@ export class LastAddress {
     this.current = (options.addresses ?? (map.members[map.self] as ClusterMember)).peerAddress;
     this.contacts = options.contacts ?? { listed: [], seeds: [] };
     this.directoryCreatedMs = options.directoryCreatedMs;
+    this.resolveHost = options.resolveHost;
   }
 
-  /** Rejects with BAD_OPTION for a known copy, and with IO_ERROR or NEWER_FORMAT. */
+  /** Rejects with BAD_OPTION for a known copy or a lost node, and with IO_ERROR or NEWER_FORMAT. */
   static async load(
     host: RecordHost,
     parts: LastAddressParts,
@@ -77,6 +80,7 @@ export class LastAddress {
     if (options.addresses === undefined) return last;
     const isUsed = directory.incarnationBefore > 0;
     const record = isUsed ? await readAddressRecord(host) : undefined;
+    if (record?.refusal === DECLARED_LOST) throw lostNodeError(map.nameOf(map.self));
     last.#record = record;
     const listed = last.contacts.listed.map(({ peerAddress }) => peerAddress);
     const known = record?.configured ?? map.members.map(({ peerAddress }) => peerAddress);
@@ -117,6 +121,12 @@ export class LastAddress {
 
   async recordRefusal(why: string): Promise<void> {
     if (this.movedFrom !== undefined) await this.#tryToWrite({ ...this.movedFrom, refusal: why });
+  }
+
+  /** Records that the cluster has declared this node lost, so that it starts at no address. */
+  async recordLoss(): Promise<void> {
+    const record = this.#record ?? { peerAddress: this.current, configured: [] };
+    await this.#tryToWrite({ ...record, refusal: DECLARED_LOST });
   }
 
   async #tryToWrite(record: AddressRecord): Promise<void> {

@@ -6,6 +6,8 @@
 // nodes goes on under a new UUID: they may be copies that cannot reach their originals, and the two
 // groups then refuse each other. The other members follow later (lineage.ts, left-behind.ts).
 
+import type { HostComparison } from './host-names.ts';
+
 /** Members that neither answer nor refuse the connection are awaited for this long. */
 const ANSWERS_MS = 1_500;
 /** How long the original of a node that may be a copy has to restart. */
@@ -19,6 +21,9 @@ const STEADY_MS = 2_000;
  * them may found the branch itself.
  */
 const LONG_STEADY_MS = 6_000;
+
+const UNKNOWN_SEEDS = 'its cluster runs, but --join names none of the running members';
+const OTHER_HOSTS = 'its cluster runs, but its member list names none of the running members';
 
 /** The latest answer of a running member. */
 export interface Answer {
@@ -41,6 +46,8 @@ export interface MoveFacts {
   readonly misplaced: string | undefined;
   /** Whether the directory was created after the latest start that the members have seen. */
   readonly isCopied: boolean;
+  /** Compares the hosts in the configuration with the hosts of the members that have not moved. */
+  readonly configuredHosts: HostComparison;
   readonly answers: readonly Answer[];
   /** Whether a member, or the previous address of this node, may still answer. */
   readonly isAnswerDue: boolean;
@@ -89,10 +96,17 @@ export function judgeMove(facts: MoveFacts): MoveVerdict {
     const why = `the other members still reach its original at ${takenAt}`;
     return { kind: facts.answeredMs < TAKEN_MS ? 'wait' : 'refuse', why };
   }
-  if (answers.some(({ isFellow }) => isFellow)) return { kind: 'join' };
-  if (facts.hasUnknownSeeds && isOtherDirectory) {
-    return { kind: 'hold', why: 'its cluster runs, but --join names none of the running members' };
+  // A volume snapshot looks like the directory itself, so only its configuration can give it away.
+  if (facts.configuredHosts === 'unknown') {
+    return { kind: 'wait', why: 'it is looking up the hosts in its configuration' };
   }
+  if (facts.configuredHosts === 'disjoint') {
+    // A member or a seed on one of these hosts may still answer.
+    const kind = facts.answeredMs < ANSWERS_MS ? 'wait' : 'hold';
+    return { kind, why: misplaced ?? (facts.hasUnknownSeeds ? UNKNOWN_SEEDS : OTHER_HOSTS) };
+  }
+  if (answers.some(({ isFellow }) => isFellow)) return { kind: 'join' };
+  if (facts.hasUnknownSeeds && isOtherDirectory) return { kind: 'hold', why: UNKNOWN_SEEDS };
   if (facts.isAnswerDue && facts.answeredMs < ANSWERS_MS) {
     return { kind: 'wait', why: 'not all members have answered' };
   }

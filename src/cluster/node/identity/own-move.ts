@@ -2,8 +2,9 @@
 // (move-verdict.ts). They come from the introductions of every process at an address that the node
 // has heard of.
 
-import { type Address, INCARNATION_EPOCH_MS } from '../../../base/ids.ts';
-import { machineOf } from '../../../base/process-names.ts';
+import type { Sender } from '../../../base/host/host.ts';
+import { type Address, INCARNATION_EPOCH_MS, isLoopback, joinAddress } from '../../../base/ids.ts';
+import { isFirstProcess, isSameMachine, machineOf } from '../../../base/process-names.ts';
 import { MOVED_MAJORITY_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { type DiskState, NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
@@ -14,6 +15,7 @@ import type { AddressRecord } from '../../../parts/storage/open-engine.ts';
 import { type ClusterMember, numberOf } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
+import { type HostComparison, HostNames, type ResolveHost } from './host-names.ts';
 import { type Lineage, listMachines } from './lineage.ts';
 import { type Answer, judgeMove, type MoveVerdict } from './move-verdict.ts';
 
@@ -39,7 +41,7 @@ interface HeardMover extends Heard {
   readonly mayFound: boolean;
 }
 
-interface HeardMember extends Heard, Answer {
+interface HeardMember extends Heard, Answer, Pick<Sender, 'machine'> {
   readonly uuid: Buffer | undefined;
 }
 
@@ -51,8 +53,16 @@ interface OwnMoveDependencies {
 }
 
 interface MoveOptions extends Contacts {
+  readonly current: Address;
   readonly previous: AddressRecord;
   readonly directoryCreatedMs: number | undefined;
+  readonly resolveHost: ResolveHost | undefined;
+}
+
+/** Unless these addresses have a host in common, the configuration is that of another system. */
+interface Placement {
+  readonly configured: readonly Address[];
+  readonly stored: readonly Address[];
 }
 
 export class OwnMove {
@@ -62,6 +72,9 @@ export class OwnMove {
   readonly #rollback: RollbackDetector;
   readonly #previousAddress: Address;
   readonly #directoryCreatedMs: number;
+  readonly #hostNames: HostNames;
+  /** The addresses by which the configuration places the node; undefined if they raise no doubt. */
+  #placement: Placement | undefined;
   readonly #candidates = new Set<Address>();
   /** The addresses that have answered or have refused a connection. */
   readonly #tried = new Set<Address>();
@@ -80,16 +93,16 @@ export class OwnMove {
   #place = { state: 'unknown', sinceMs: 0 };
   #steady = { movers: '', sinceMs: 0 };
 
-  constructor(
-    { identity, lineage, map, rollback }: OwnMoveDependencies,
-    { directoryCreatedMs = 0, listed, previous, seeds }: MoveOptions,
-  ) {
+  constructor({ identity, lineage, map, rollback }: OwnMoveDependencies, options: MoveOptions) {
+    const { directoryCreatedMs = 0, listed, previous, resolveHost, seeds } = options;
     this.#map = map;
     this.#identity = identity;
     this.#lineage = lineage;
     this.#rollback = rollback;
     this.#directoryCreatedMs = directoryCreatedMs;
     this.#previousAddress = previous.peerAddress;
+    this.#hostNames = new HostNames(map.clock, resolveHost);
+    this.#placement = findNewPlacement(map, options);
     const { members } = map.topology;
     for (const { name, peerAddress } of listed) {
       const known = members.find((member) => member.name === name);
@@ -138,6 +151,7 @@ export class OwnMove {
   /** Records that a seed is a running member. */
   confirmSeed(): void {
     this.#hasUnknownSeeds = false;
+    this.#placement = undefined;
   }
 
   /** Records that a seed serves in another branch of this node's cluster. */
@@ -155,8 +169,9 @@ export class OwnMove {
   }
 
   /** Records the introduction of a process with data of this node's cluster, or of a branch. */
-  recordIntroduction(header: FrameHeader, introduction: Introduction, address: Address): void {
+  recordIntroduction(header: FrameHeader, introduction: Introduction, from: Sender): void {
     const map = this.#map;
+    const { address, machine } = from;
     const { hasDiverged, members, standing } = introduction;
     const own = members.find(({ number }) => number === map.selfNumber);
     const seen = own?.seen ?? NO_DISK_STATE;
@@ -171,7 +186,7 @@ export class OwnMove {
       if (isBranch && !this.#descendants.has(address)) return;
       const isTaken = own?.isUp && own.peerAddress !== map.members[map.self]?.peerAddress;
       const takenAt = isTaken ? own.peerAddress : undefined;
-      this.#recordMember(header, { address, seen, takenAt, hasDiverged });
+      this.#recordMember(header, { address, machine, seen, takenAt, hasDiverged });
     } else if (sender !== map.selfNumber) {
       // Of moved nodes with different UUIDs, the latest founds the branch, and the others follow.
       if (isBranch && !this.#lineage.isAncestor(uuid, introduction)) return;
@@ -184,7 +199,7 @@ export class OwnMove {
   /** Records the answer of a running member. */
   #recordMember(
     { clusterUuid: uuid, sender }: FrameHeader,
-    answer: Pick<HeardMember, 'address' | 'seen' | 'takenAt' | 'hasDiverged'>,
+    answer: Pick<HeardMember, 'address' | 'machine' | 'seen' | 'takenAt' | 'hasDiverged'>,
   ): void {
     const map = this.#map;
     const { address, seen } = answer;
@@ -225,7 +240,9 @@ export class OwnMove {
     const isTaken = members.values().some(({ takenAt }) => takenAt !== undefined);
     const state = isTaken ? 'taken' : members.size > 0 ? 'free' : 'unknown';
     if (state !== this.#place.state) this.#place = { state, sinceMs: nowMs };
-    const hasOriginals = members.values().some(({ uuid }) => !this.#identity.conflictsWith(uuid));
+    const originals = [...members.values()].filter(
+      ({ uuid }) => !this.#identity.conflictsWith(uuid),
+    );
     const silent = map.present.filter((member) => {
       return !isMoving(member) && !members.has(map.nodeNumber(member));
     });
@@ -238,9 +255,10 @@ export class OwnMove {
       originalAt: this.#originalAt,
       misplaced: this.#misplaced.values().next().value,
       isCopied: this.#directoryCreatedMs > INCARNATION_EPOCH_MS + seenRun,
+      configuredHosts: this.#compareHosts(originals),
       answers: [...members.values()],
       isAnswerDue: [this.#previousAddress, ...awaited].some((each) => !this.#tried.has(each)),
-      hasUnknownSeeds: this.#hasUnknownSeeds && hasOriginals,
+      hasUnknownSeeds: this.#hasUnknownSeeds && originals.length > 0,
       awaitsFirstProcess:
         first !== undefined && first !== map.self && !members.has(map.nodeNumber(first)),
       isMajorityMoving: this.#isMajorityMoving,
@@ -267,6 +285,17 @@ export class OwnMove {
       map.recordAddresses(member, { peerAddress: address });
       this.#rollback.observe(member, { sender: NO_DISK_STATE, receiver: seen });
     }
+  }
+
+  #compareHosts(originals: readonly HeardMember[]): HostComparison {
+    if (this.#placement === undefined || originals.length === 0) return 'shared';
+    const { configured, stored } = this.#placement;
+    const running = originals.map(({ address }) => address);
+    // A host may have a second interface. But all loopback addresses connect from the same source.
+    const sources = originals.flatMap(({ machine }) => {
+      return isLoopback(machine) ? [] : joinAddress(machine, 0);
+    });
+    return this.#hostNames.compare(configured, [...stored, ...running, ...sources]);
   }
 
   #recordMover(sender: number, mover: Omit<HeardMover, 'atMs'>): void {
@@ -296,4 +325,25 @@ export class OwnMove {
     const sinceMs = this.#map.clock.monotonicMs() - FRESH_MS;
     return [...heard].filter(([, { atMs }]) => atMs >= sinceMs);
   }
+}
+
+/**
+ * Returns undefined if the configuration still has an address of the previous start, or has never
+ * named another node. A further process is admitted only after the first process of its machine.
+ */
+function findNewPlacement(
+  map: ClusterMap,
+  { current, listed, previous, seeds }: MoveOptions,
+): Placement | undefined {
+  const own = map.members[map.self] as ClusterMember;
+  if (!isFirstProcess(own)) return undefined;
+  const listOthers = (members: readonly ClusterMember[]) => {
+    return members.filter((each) => !isSameMachine(each, own)).map((each) => each.peerAddress);
+  };
+  const configured = [...listOthers(listed), ...seeds];
+  if (configured.some((address) => previous.configured.includes(address))) return undefined;
+  const stored = listOthers(map.present.map((member) => map.members[member] as ClusterMember));
+  if (configured.length > 0) return { configured, stored };
+  if (previous.configured.length === 0) return undefined;
+  return { configured: [current], stored: [previous.peerAddress] };
 }

@@ -44,6 +44,7 @@ export function selectDocuments(database: number, definition: IndexDefinition): 
     prefix: Buffer.from(definition.prefixes.reduce(findCommonPrefix), 'latin1'),
     hasValues: true,
     isUrgent: true,
+    skipsDamagedKeys: true,
     isWanted: (value) => typeOfValue(value) === definition.keyType && !isTooLarge(value),
     mayRead: (key) => coversKey(definition, key.toString('latin1')),
   };

@@ -1,7 +1,7 @@
 // What the parts of search share, and how their computations take turns with other work.
 
 import type { Clock, Disk } from '../../../base/host/host.ts';
-import type { BackgroundBudget } from '../../../dynamo/replication/load/background-budget.ts';
+import type { BackgroundBudget } from '../../../dynamo/admission/background-budget.ts';
 import type { BaseContext } from '../../../dynamo/replication/replica/base-context.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { ClusterMap } from '../cluster-map.ts';

@@ -11,7 +11,7 @@ import { printable } from '../../../base/byte-text.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
-import { type IndexDefinition, parseDefinition } from '../../../parts/search/definition.ts';
+import { type IndexDefinition, parseRecordedDefinition } from '../../../parts/search/definition.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import { formatIndexRecord, type IndexRecord, nameOfIndex } from '../../topology/index-records.ts';
 import { acknowledgeOldest, findOwnConsumers, listAbandonedConsumers } from './index-consumers.ts';
@@ -92,16 +92,15 @@ export class SearchIndexes {
 
   /**
    * Brings an index up to date, or resolves with undefined if it does not exist. `prepare` is
-   * called before the wait, so that a bad query fails early. Rejects with the errors of
-   * `prepare`, with OUT_OF_MEMORY and with NO_ANSWER.
+   * called first, so that a bad or forbidden query fails early and builds no index. Rejects with
+   * the errors of `prepare`, with OUT_OF_MEMORY and with NO_ANSWER.
    */
   async open<Prepared>(
     name: IndexName,
     prepare: (definition: IndexDefinition) => Prepared,
   ): Promise<OpenedIndex<Prepared> | undefined> {
     for (let record = await this.definitions.find(name); record !== undefined; ) {
-      const follower = this.#hold(record);
-      const outcome = await this.#openHeld(follower, prepare).catch((error: Error) => error);
+      const outcome = await this.#openRecord(record, prepare).catch((error: Error) => error);
       this.#reportMemory();
       const latest = this.definitions.findKnown(name);
       if (
@@ -153,29 +152,32 @@ export class SearchIndexes {
   }
 
   /** Shows this node the latest topology, in which the index may have another definition. */
-  async #openHeld<Prepared>(
-    follower: IndexFollower,
+  async #openRecord<Prepared>(
+    record: IndexRecord,
     prepare: (definition: IndexDefinition) => Prepared,
   ): Promise<OpenedIndex<Prepared>> {
+    const held = this.#held.get(formatIndexRecord(record))?.follower;
+    const definition = held?.documents.index.definition ?? parseRecordedDefinition(record.words);
     let prepared: Prepared;
     try {
-      prepared = prepare(follower.documents.index.definition);
+      prepared = prepare(definition);
     } catch (error) {
       // The query may name a field that was added while this node was away.
       await this.definitions.list();
       throw error;
     }
+    const follower = held ?? this.#hold(record, definition);
     const index = await follower.catchUp();
     return { index, prepared, readDocuments: follower.readDocuments.bind(follower) };
   }
 
-  #hold(record: IndexRecord): IndexFollower {
+  #hold(record: IndexRecord, definition?: IndexDefinition): IndexFollower {
     const text = formatIndexRecord(record);
     const known = this.#held.get(text);
     if (known !== undefined) return known.follower;
     const follower = new IndexFollower(this.#context, {
       record,
-      definition: parseDefinition(record.words.map((word) => Buffer.from(word, 'latin1'))),
+      definition: definition ?? parseRecordedDefinition(record.words),
       savedChangesMin: this.#options.savedChangesMin ?? SAVED_CHANGES_MIN,
       checkMemory: () => this.#checkMemory(record),
     });

@@ -11,7 +11,7 @@
 // - After a large step back it therefore has a _lead_ for a long time. The clocks of clients are
 //   right, so TIME omits the lead, and commands add it to the Unix times that they are given.
 // - It never stays behind the time in a frame, so that a key which has expired on one node is not
-//   live on another (replication/register/expiry-rules.ts). All nodes thus follow the foremost,
+//   live on another (objects/expiry-rules.ts). All nodes thus follow the foremost,
 //   which stops gaining as soon as it is ahead of the median, even if its monotonic clock is fast.
 // - A starting node adopts the time of the first frame that has one. If no member has a time, the
 //   clocks decide, and cluster time has thus run on while the cluster was stopped.

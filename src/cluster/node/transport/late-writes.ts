@@ -3,13 +3,13 @@
 // rejected write if its client still waits.
 //
 // The sender states the time by the monotonic clock of this node, which it has read before
-// (replication/quorum/leader-clocks.ts), so a step of a wall clock is never taken for delay.
+// (protocol/leader-clocks.ts), so a step of a wall clock is never taken for delay.
 
 import type { Clock } from '../../../base/host/host.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import type { Reply, Request, Sent } from '../../../dynamo/protocol/messages/messages.ts';
-import { CLIENT_PATIENCE_MS, judgeWrite, PEER } from '../../../dynamo/protocol/write-guard.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
-import type { PauseDetector } from '../../../dynamo/replication/load/pause-detector.ts';
+import { createPeerIssuer } from '../../../dynamo/protocol/write-guard.ts';
+import type { Replica } from '../../../dynamo/replication/replica/replica.ts';
 
 /** After a restart, the clock that other nodes read differs by a random multiple of this step. */
 const CLOCK_STEP_MS = 100_000;
@@ -18,7 +18,7 @@ export interface LateWritesDependencies {
   readonly clock: Clock;
   /** The request timeout in milliseconds, after which the sender of a write has given up. */
   readonly requestMs: number;
-  readonly pauses: Pick<PauseDetector, 'hasPausedSince'>;
+  readonly replica: Pick<Replica, 'guard'>;
 }
 
 export interface Arrival {
@@ -51,17 +51,17 @@ export class LateWrites {
     const nowMs = this.clockMs();
     const lateMs = nowMs - request.sentMs;
     const isInTime = lateMs >= 0 && lateMs <= this.#dependencies.requestMs;
-    const isHeldUp = this.#isHeldUp(request, lateMs);
-    if (isInTime && judgeWrite(PEER, { isHeldUp }) === 'run') return { lateMs };
+    if (isInTime && !this.#mustWait(request, lateMs)) return { lateMs };
     return { lateMs, refusal: { kind: 'clock', ms: Math.floor(nowMs) } };
   }
 
   /** Log commands are judged one by one, in leader/execution/batch-admission.ts. */
-  #isHeldUp(request: Request & Sent, lateMs: number): boolean {
+  #mustWait(request: Request & Sent, lateMs: number): boolean {
     if (request.kind !== 'coordinate-write' && request.kind !== 'coordinate-many') return false;
-    if (this.#dependencies.pauses.hasPausedSince(request.sentMs - this.#clockStartMs)) return true;
     // The sender may have been paused too. It repeats the writes of a batch with a new time.
-    if (request.kind !== 'coordinate-many') return false;
-    return lateMs >= CLIENT_PATIENCE_MS + transferMs(request.items.length);
+    const isBatch = request.kind === 'coordinate-many';
+    const delayMs = isBatch ? lateMs - transferMs(request.items.length) : 0;
+    const issuer = createPeerIssuer(request.sentMs - this.#clockStartMs);
+    return this.#dependencies.replica.guard.mustWait(issuer, delayMs);
   }
 }

@@ -13,6 +13,10 @@
 // and pauses of this process do not count. The data connection to a stalled member is replaced for
 // each probe, because TCP would take up to two minutes to notice the repair.
 //
+// Traffic between data centers is costly, and their pairs of nodes mostly share one path. So those
+// pairs take turns, and a link that stalls causes probes of the others. A connection that is
+// visibly working off its backlog is not doubted.
+//
 // A probe is an `is-alive` call with trailing bytes, and its echo has the same bytes:
 //
 //   u8 kind of call │ varint 0 │ u8 channel: 0 data, 1 probe │ padding
@@ -36,6 +40,8 @@ const PROBES = {
 type ProbedChannel = keyof typeof PROBES;
 
 const INTERVAL_MS = 12_000;
+/** Between two data centers, one pair probes in each turn, and no pair waits longer than `max`. */
+const FAR_INTERVAL_MS = { turn: 30_000, max: 600_000 };
 /** Extra delay before the member with the higher index probes, so that one side usually probes. */
 const GRACE_MS = 1_000;
 /** Spreads the probes of a large cluster over its ticks. */
@@ -61,6 +67,8 @@ export interface LinkProbesDependencies {
   /** Returns an id that no pending request has. */
   readonly nextRequestId: () => number;
   readonly onStalled: (member: MemberIndex) => void;
+  /** Whether a far member keeps acknowledging frames, all of which were sent before `sentMs`. */
+  readonly isWorkingOff: (member: MemberIndex, sentMs: number, nowMs: number) => boolean;
 }
 
 interface Link {
@@ -112,9 +120,7 @@ export class LinkProbes {
       if (!link.wasAlive) link.dueMs = nowMs;
       else if (awaited !== undefined && wasAlive) this.#wait(member, awaited, nowMs);
       else if (awaited !== undefined) {
-        awaited.returns += 1;
-        awaited.doubts = awaited.returns;
-        this.#repeat(member, awaited, nowMs);
+        this.#resume(member, awaited, nowMs);
       } else if (nowMs >= link.dueMs && firstProbes < FIRST_PROBES_PER_TICK) {
         firstProbes += 1;
         this.#begin(member, nowMs);
@@ -170,7 +176,41 @@ export class LinkProbes {
   #postpone(member: MemberIndex): void {
     const { map } = this.#dependencies;
     const graceMs = member < map.self ? GRACE_MS : 0;
-    this.#linkTo(member).dueMs = map.clock.monotonicMs() + INTERVAL_MS + graceMs;
+    const intervalMs = this.#isFar(member) ? this.#measureUntilTurnMs(member) : INTERVAL_MS;
+    this.#linkTo(member).dueMs = map.clock.monotonicMs() + intervalMs + graceMs;
+  }
+
+  /** Both nodes of a pair find its turn by the cluster time. A turn that is imminent is skipped. */
+  #measureUntilTurnMs(member: MemberIndex): number {
+    const { map } = this.#dependencies;
+    const ends = [map.self, member].sort((one, other) => one - other);
+    let pairs = 1;
+    let turn = 0;
+    for (const end of ends) {
+      const neighbors = this.#listNeighbors(end);
+      turn += pairs * Math.max(0, neighbors.indexOf(end));
+      pairs *= Math.max(1, neighbors.length);
+    }
+    const intervalMs = Math.min(FAR_INTERVAL_MS.max, pairs * FAR_INTERVAL_MS.turn);
+    const sinceTurnMs = (map.wallMs() + INTERVAL_MS - (turn * intervalMs) / pairs) % intervalMs;
+    return INTERVAL_MS + intervalMs - sinceTurnMs;
+  }
+
+  #isFar(member: MemberIndex): boolean {
+    const { map } = this.#dependencies;
+    return map.dataCenterOf(member) !== map.dataCenterOf(map.self);
+  }
+
+  /** Returns the members of the member's data center, including itself. */
+  #listNeighbors(member: MemberIndex): MemberIndex[] {
+    const { map } = this.#dependencies;
+    return map.present.filter((each) => map.dataCenterOf(each) === map.dataCenterOf(member));
+  }
+
+  /** Schedules early probes of the other links that share the path to a far member. */
+  #hastenNeighbors(member: MemberIndex): void {
+    if (!this.#isFar(member)) return;
+    for (const neighbor of this.#listNeighbors(member)) this.hasten(neighbor);
   }
 
   #begin(member: MemberIndex, nowMs: number): void {
@@ -186,7 +226,22 @@ export class LinkProbes {
     awaited.waitedMs += Math.min(nowMs - this.#tickedMs, TICK_MS_MAX);
     const silentMs = detector.silentMs(member, nowMs) ?? Number.POSITIVE_INFINITY;
     if (awaited.waitedMs < this.#patienceMs(member) || nowMs - silentMs <= awaited.sentMs) return;
+    if (this.#dependencies.isWorkingOff(member, awaited.sentMs, nowMs)) return;
     this.#repeat(member, awaited, nowMs);
+  }
+
+  /** Probes a member that has come back while an echo was awaited. */
+  #resume(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
+    awaited.returns += 1;
+    awaited.doubts = awaited.returns;
+    if (awaited.returns > 1 || !this.#isFar(member)) {
+      this.#repeat(member, awaited, nowMs);
+      return;
+    }
+    // After a cut, all pairs return at once, and the link is needed for catching up.
+    awaited.sentMs = nowMs;
+    awaited.waitedMs = 0;
+    this.#probe(member, 'data', awaited);
   }
 
   /** Repeats an unanswered probe, and marks the link as stalled after DOUBTS_MAX repeats. */
@@ -197,6 +252,7 @@ export class LinkProbes {
       detector.setStalled(member, true);
       log.warn('link stalled', { member: map.nameOf(member) });
       onStalled(member);
+      this.#hastenNeighbors(member);
     }
     awaited.sentMs = nowMs;
     awaited.waitedMs = 0;

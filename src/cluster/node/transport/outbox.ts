@@ -9,6 +9,7 @@ import {
   reserveDiskStates,
   setDiskStates,
 } from '../../../dynamo/protocol/disk-state.ts';
+import type { Reply } from '../../../dynamo/protocol/messages/messages.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
   reserveClusterTime,
@@ -26,6 +27,12 @@ const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
 
 /** The longest message that add() accepts: a frame that is not full has room for one more. */
 export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
+
+export function refuseTooLarge(bytes: number): Reply {
+  const why = `a message of ${bytes} bytes exceeds the limit of the other node`;
+  const fix = 'Request less at a time, or split the value over several keys.';
+  return { kind: 'refused', code: 'VALUE_TOO_LARGE', why, fix };
+}
 
 type TimeSource = Pick<ClusterMap, 'erasableMs'>;
 
@@ -53,12 +60,20 @@ export class Outbox {
 
   /** Copies the content of `message` into the frame. */
   add(message: ByteWriter): void {
-    if (this.#frame.length === 0) {
-      writeHeader(this.#frame, this.#sender);
-      this.#diskStatesAt = reserveDiskStates(this.#frame);
-      this.#clusterTimeAt = reserveClusterTime(this.#frame);
-    }
+    if (this.#frame.length === 0) this.#begin(this.#sender);
     this.#frame.append(message);
+  }
+
+  /** Like add(), for a message that has waited. All messages of a frame have the same epoch. */
+  addRouted(message: Buffer, epoch: number): void {
+    if (this.#frame.length === 0) this.#begin({ ...this.#sender, epoch });
+    this.#frame.raw(message);
+  }
+
+  #begin(sender: SenderIdentity): void {
+    writeHeader(this.#frame, sender);
+    this.#diskStatesAt = reserveDiskStates(this.#frame);
+    this.#clusterTimeAt = reserveClusterTime(this.#frame);
   }
 
   /** Returns the finished frame, valid until the next add(). The outbox must not be empty. */

@@ -27,7 +27,8 @@ test('a response from a member behind a delegate counts as relayed', () => {
   const table = new PendingRequests(0);
   const copy = { kind: 'store-copy', keyspace, slot: 0 as Slot, key: KEY, object: KEY } as const;
   const call = { ...REQUEST, request: copy };
-  const open = table.open([1, 2], call, 0, { delegate: 1, call, untilMs: 9 });
+  const open = table.open([1, 2], call, 0);
+  open.relay = { delegate: 1, isRepeated: false, dueMs: 9, repeatedTo: [] };
   deepEqual([table.isRelayed(open.id, 1), table.isRelayed(open.id, 2)], [false, true]);
   equal(table.isRelayed(open.id + 1, 2), false);
   open.relay = undefined;

@@ -5,32 +5,48 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import type { PeerCall, RelayableCall } from '../../../dynamo/protocol/cluster-view.ts';
 import { COPIES_MAX } from '../../../dynamo/protocol/keyspace.ts';
+import type { OutgoingRequest, Priority } from '../../../dynamo/protocol/peers.ts';
 
 const SLOTS_MIN = 64;
 
 export interface PendingRequest {
   readonly id: number;
-  readonly call: PeerCall;
+  readonly call: OutgoingRequest;
   readonly members: readonly MemberIndex[];
   /** Bit i is set while members[i] has not responded. Never 0 for a request in the table. */
   waiting: number;
   readonly sentMs: number;
-  readonly deadlineMs: number;
+  deadlineMs: number;
   /** The time at which to call onSlow; Infinity if it has been called or is not wanted. */
   slowMs: number;
-  /**
-   * Set while the request has been sent only to the delegate, which relays it to the other members.
-   */
+  /** Set if the request was sent to a delegate, which relays it to the other members. */
   relay: Relaying | undefined;
+  /** Set if the request goes to another data center. */
+  transit: Transit | undefined;
 }
 
+/** See far/relays.ts. */
 export interface Relaying {
   readonly delegate: MemberIndex;
-  readonly call: RelayableCall;
-  /** The time at which to send the request to the other members directly. */
-  readonly untilMs: number;
+  readonly isRepeated: boolean;
+  /** The time at which the replies are late; Infinity until the relay has crossed the link. */
+  dueMs: number;
+  /** The members that have been sent the request directly. */
+  readonly repeatedTo: MemberIndex[];
+}
+
+/** See far/far-links.ts. */
+export interface Transit {
+  readonly priority: Priority;
+  /** The epoch of the topology by which the request was routed. */
+  readonly epoch: number;
+  /** The numbers of its messages that are queued or in flight. */
+  readonly uncrossed: Set<number>;
+  /** Whether a member of another data center has replied. */
+  isAnswered: boolean;
+  /** Whether its budget is spent, so that no client waits any more. */
+  isOverdue: boolean;
 }
 
 export function isWaitingFor({ members, waiting }: PendingRequest, member: MemberIndex): boolean {
@@ -60,12 +76,7 @@ export class PendingRequests {
    * Adds a request to between 1 and COPIES_MAX distinct members. The array must not change
    * afterwards.
    */
-  open(
-    members: readonly MemberIndex[],
-    call: PeerCall,
-    nowMs: number,
-    relay?: Relaying,
-  ): PendingRequest {
+  open(members: readonly MemberIndex[], call: OutgoingRequest, nowMs: number): PendingRequest {
     const count = members.length;
     assert(
       count > 0 && count <= COPIES_MAX,
@@ -81,7 +92,8 @@ export class PendingRequests {
       sentMs: nowMs,
       deadlineMs: nowMs + call.budgetMs,
       slowMs: nowMs + (call.slowAfterMs ?? Number.POSITIVE_INFINITY),
-      relay,
+      relay: undefined,
+      transit: undefined,
     };
     if (call.budgetMs === Number.POSITIVE_INFINITY) this.#unlimited.set(id, open);
     else {
@@ -94,7 +106,7 @@ export class PendingRequests {
   /**
    * Marks `member` as done, with or without a response. Returns undefined if it was not awaited.
    */
-  settle(id: number, member: MemberIndex): PeerCall | undefined {
+  settle(id: number, member: MemberIndex): OutgoingRequest | undefined {
     const slotted = this.#slots[this.#slotOf(id)];
     const open = slotted?.id === id ? slotted : this.#unlimited.get(id);
     if (open === undefined || !isWaitingFor(open, member)) return undefined;
@@ -105,6 +117,11 @@ export class PendingRequests {
       this.#size -= 1;
     }
     return open.call;
+  }
+
+  find(id: number): PendingRequest | undefined {
+    const slotted = this.#slots[this.#slotOf(id)];
+    return slotted?.id === id ? slotted : this.#unlimited.get(id);
   }
 
   /** Whether `member` received request `id` through a delegate, and not from this node. */

@@ -5,8 +5,7 @@
 // the connection breaks, otherwise when its time budget is spent. One sweep every SWEEP_INTERVAL_MS
 // checks the budgets, which is cheaper than a timer for each request.
 //
-// A request for several nodes of another data center crosses the slow link once: one of them, the
-// delegate, relays it to the others there (docs/internals/replication.md).
+// Messages for another data center wait in the queues of far/, which also relays requests.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { messageOf } from '../../../base/errors.ts';
@@ -21,20 +20,22 @@ import type {
 } from '../../../base/host/host.ts';
 import type { Address } from '../../../base/ids.ts';
 import type { LinkFault } from '../../../base/link-fault.ts';
-import { explainOldRelease, isTooOld } from '../../../base/release.ts';
 import { prepareLastInTick, WorkList } from '../../../base/tick-end-queue.ts';
 import type { Outgoing } from '../../../dynamo/membership/gossip.ts';
 import { OwnPauses } from '../../../dynamo/membership/own-pauses.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import type {
-  PeerCall,
-  PeerResponse,
-  Peers,
-  RelayableCall,
-} from '../../../dynamo/protocol/cluster-view.ts';
 import { reserveDiskStates, setDiskStates } from '../../../dynamo/protocol/disk-state.ts';
 import { COPIES_MAX } from '../../../dynamo/protocol/keyspace.ts';
 import type { Reply, Request } from '../../../dynamo/protocol/messages/messages.ts';
+import type {
+  OutgoingRequest,
+  PeerResponse,
+  Peers,
+  Priority,
+  RelayableCall,
+} from '../../../dynamo/protocol/peers.ts';
+import { EnvelopeReader, isEnvelope } from '../../../dynamo/protocol/wire/envelope.ts';
+import { mayRelay } from '../../../dynamo/protocol/wire/relayable.ts';
 import {
   type FrameHeader,
   isBatchAt,
@@ -49,7 +50,6 @@ import {
   writeHeader,
   writeMessage,
 } from '../../../dynamo/protocol/wire/wire.ts';
-import type { PauseDetector } from '../../../dynamo/replication/load/pause-detector.ts';
 import type { RollbackDetector } from '../../../dynamo/replication/replica/recovery/rollback-detector.ts';
 import type { Replica } from '../../../dynamo/replication/replica/replica.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
@@ -59,9 +59,14 @@ import type { GossipAgent } from '../gossip-agent.ts';
 import type { AddressGuard } from '../identity/address-guard.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
+import { FarLinks } from './far/far-links.ts';
+import { bypassesQueue, priorityOf } from './far/priorities.ts';
+import { Relays } from './far/relays.ts';
+import { FrameSenders } from './frame-senders.ts';
 import { LateWrites } from './late-writes.ts';
 import { LATE_REQUEST_MS, LinkProbes } from './link-probes.ts';
-import { MESSAGE_BYTES_MAX, Outbox } from './outbox.ts';
+import { observeFrames } from './observed-endpoint.ts';
+import { MESSAGE_BYTES_MAX, Outbox, refuseTooLarge } from './outbox.ts';
 import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-requests.ts';
 import { RequestDeduplicator } from './request-deduplicator.ts';
 import type { Responder } from './responder.ts';
@@ -84,34 +89,10 @@ const USUAL_BUDGET_MS = { min: 2_000, max: 4_000 };
 /** How long a node that gossip reports as down may still respond, because it may be stopping. */
 const FAREWELL_MS = 500;
 
-/**
- * How long to wait for the replies to a relayed request before contacting the members directly:
- * this multiple of the delegate's typical response time, but at least RELAY_MS_MIN.
- */
-const RELAY_TIMEOUT_FACTOR = 4;
-const RELAY_MS_MIN = 40;
-/** The relay timeout while the delegate's typical response time is unknown. */
-const RELAY_MS_UNKNOWN = 400;
-
-const OTHER_CLUSTER =
-  'the sender belongs to another cluster: the same cluster-name, members and copies must be ' +
-  'set on all nodes';
-
-const NO_MEMBER = 'the sender is not in the list of members';
-const LOST = 'the sender was declared lost';
-
-const OTHER_CLUSTER_FAULT: LinkFault = {
-  cause: 'cluster-name',
-  why: 'it has a different cluster name, member list or number of copies',
-};
-const OTHER_UUID_FAULT: LinkFault = {
-  cause: 'cluster-name',
-  why: 'its data belongs to another cluster with the same cluster name',
-};
-const OLD_RELEASE_FAULT: LinkFault = {
-  cause: 'release',
-  why: 'it runs a release that is too old for this cluster',
-};
+/** A frame of this size from another data center suggests that its sender has a backlog. */
+const BULK_BYTES = 16 * 1024;
+/** The fragments of a frame are kept for at least this long after the latest has arrived. */
+const FRAGMENTS_KEPT_MS = 60_000;
 
 export interface RemotePeersDependencies {
   readonly map: ClusterMap;
@@ -122,11 +103,10 @@ export interface RemotePeersDependencies {
    * it.
    */
   readonly requestMs: number;
-  readonly pauses: PauseDetector;
   readonly random: Random;
   readonly log: Log;
   /** The replica's hybrid time is sent with every frame, and advanced by the frames that arrive. */
-  readonly replica: Pick<Replica, 'time' | 'hybridClock'>;
+  readonly replica: Pick<Replica, 'guard' | 'time' | 'hybridClock'>;
   readonly rollback: Pick<RollbackDetector, 'observe' | 'stateOf' | 'statesFor'>;
 }
 
@@ -137,6 +117,7 @@ export interface MessageHandlers {
   readonly topology: Pick<TopologyLearner, 'observeEpoch' | 'adopt'>;
   readonly foreignClusters: Pick<ForeignClusters, 'handleFrame'>;
   readonly addressGuard: AddressGuard;
+  readonly leaseHolders: readonly { endLeasesFrom(grantor: MemberIndex): void }[];
 }
 
 export interface PeerCounters {
@@ -146,7 +127,7 @@ export interface PeerCounters {
   /** Number of requests that carried the fast-path reads or writes of one tick. */
   batchesSent: number;
   requestsLost: number;
-  /** Number of relayed requests that had to be resent directly. */
+  /** Number of relayed requests that had to be sent again. */
   relaysRepeated: number;
   gossipBytesSent: number;
   gossipBytesReceived: number;
@@ -177,6 +158,11 @@ export class RemotePeers implements Peers, Receiver {
   readonly #linkProbes: LinkProbes;
   readonly #unknownMembers: UnknownMembers;
   readonly #sender: SenderIdentity;
+  readonly #senders: FrameSenders;
+  readonly #farLinks: FarLinks;
+  readonly #relays: Relays;
+  readonly #envelopes = new EnvelopeReader();
+  #fragmentsDueMs = 0;
   /** The message handlers; undefined until open() is called. No frame arrives before that call. */
   #handlers: MessageHandlers | undefined;
   #endpoint: Endpoint | undefined;
@@ -213,11 +199,34 @@ export class RemotePeers implements Peers, Receiver {
       send: (to, message) => this.#endpoint?.send(to, this.#frameOf(message)),
       take: (topology) => this.#handlers?.topology.adopt(topology),
     });
+    const onLostMember = (header: FrameHeader, { address }: Sender) => {
+      this.#handlers?.addressGuard.notifyLostMember(header, address);
+    };
+    this.#senders = new FrameSenders({ ...dependencies, onLostMember }, this.counters);
+    this.#farLinks = new FarLinks({
+      ...dependencies,
+      sender: this.#sender,
+      takeFrame: (outbox, receiver) => this.#takeFrame(outbox, receiver),
+      nextRequestId: () => this.#pendingRequests.nextId(),
+      send: (member, frame) => this.#sendFrame(member, frame),
+      onSilent: (member, sinceMs) => {
+        this.#linkProbes.hasten(member);
+        this.#silentPeers.recordSent(member, 'data', sinceMs);
+      },
+    });
+    this.#relays = new Relays({
+      map,
+      links: this.#farLinks,
+      counters: this.counters,
+      listPending: () => this.#pendingRequests.list(),
+      giveUp: ({ id }, member, response = LOST) => this.#settleSoon(id, member, response),
+    });
     this.#linkProbes = new LinkProbes({
       ...dependencies,
       getEndpoint: () => this.#endpoint,
       frameOf: (message) => this.#frameOf(message),
       nextRequestId: () => this.#pendingRequests.nextId(),
+      isWorkingOff: (member, sentMs, nowMs) => this.#farLinks.isWorkingOff(member, sentMs, nowMs),
       onStalled: (member) => this.#giveUpRequestsTo(member),
     });
   }
@@ -230,7 +239,24 @@ export class RemotePeers implements Peers, Receiver {
     const { map } = this.#dependencies;
     this.#handlers = handlers;
     const { peerAddress } = map.members[map.self] as ClusterMember;
-    this.#endpoint = await network.open(peerAddress, this, bind);
+    const endpoint = await network.open(peerAddress, this, bind);
+    this.#endpoint = observeFrames(endpoint, (to, bytes) => {
+      const member = map.memberAt(to);
+      if (member === undefined || !this.#farLinks.isFar(member)) return;
+      this.#farLinks.linkOf(member).bytesSent += bytes;
+    });
+  }
+
+  measureBacklogProgress(): number | undefined {
+    return this.#farLinks.measureBacklogProgress(this.#pendingRequests.listWithDeadline());
+  }
+
+  /** `oldestWriteMs` is the monotonic time of the oldest write under way, or Infinity. */
+  measureLink(dataCenter: string) {
+    const { backlogBytes: queuedBytes, bytesSent } = this.#farLinks.linkTo(dataCenter);
+    const pending = this.#pendingRequests.listWithDeadline();
+    const oldestWriteMs = this.#farLinks.findOldestWriteMs(dataCenter, pending);
+    return { oldestWriteMs, queuedBytes, bytesSent };
   }
 
   /** Reports all pending requests as lost and closes the endpoint. */
@@ -244,9 +270,13 @@ export class RemotePeers implements Peers, Receiver {
   /** Call it at every tick of gossip. */
   tick(nowMs: number): void {
     this.#linkProbes.tick(nowMs);
+    if (!this.#isSweeping) this.#farLinks.sweep(nowMs);
+    if (nowMs < this.#fragmentsDueMs) return;
+    this.#fragmentsDueMs = nowMs + FRAGMENTS_KEPT_MS;
+    this.#envelopes.dropAbandoned();
   }
 
-  sendRequest(members: readonly MemberIndex[], call: PeerCall): void {
+  sendRequest(members: readonly MemberIndex[], call: OutgoingRequest): void {
     if (members.length > COPIES_MAX) {
       // A pending request tracks only so many recipients, and a broadcast may have more.
       this.sendRequest(members.slice(0, COPIES_MAX), call);
@@ -254,7 +284,8 @@ export class RemotePeers implements Peers, Receiver {
       return;
     }
     const { map, clock } = this.#dependencies;
-    const { id } = this.#pendingRequests.open(members, call, clock.monotonicMs());
+    const open = this.#pendingRequests.open(members, call, clock.monotonicMs());
+    const { id } = open;
     this.#message.clear();
     const { request } = call;
     writeMessage(this.#message, { kind: 'request', requestId: id, request });
@@ -265,12 +296,39 @@ export class RemotePeers implements Peers, Receiver {
       if (isReachable && member === map.self) this.#sendToSelf(id, request);
       else if (isReachable && length <= MESSAGE_BYTES_MAX) {
         if (isBatch) this.counters.batchesSent += 1;
-        this.#enqueue(member);
-        if (call.leavesAtOnce) this.#flush(member);
-      } else this.#settleSoon(id, member, isReachable ? tooLarge(length) : LOST_UNSENT);
+        this.#sendMessageOf(open, member);
+      } else this.#settleSoon(id, member, isReachable ? refuseTooLarge(length) : LOST_UNSENT);
     }
+    if (call.isRevocation)
+      this.#sendRevocation(members, { kind: 'request', requestId: id, request });
     call.onOpen?.(this.#reportAllLost.bind(this, id, members));
     this.#sweepSoon();
+  }
+
+  /** Sends `#message`, which is the encoded request. */
+  #sendMessageOf(open: PendingRequest, member: MemberIndex): void {
+    const { id, call } = open;
+    if (!this.#farLinks.isFar(member) || bypassesQueue(call.request)) {
+      this.#enqueue(member);
+      if (call.leavesAtOnce) this.#flush(member);
+      return;
+    }
+    const onDropped = () => this.#settleSoon(id, member, LOST);
+    this.#farLinks.sendRequest(open, { member, bytes: this.#message.copy(), onDropped });
+    if (call.leavesAtOnce) this.#farLinks.flush();
+  }
+
+  prepareRevocation(member: MemberIndex): void {
+    const address = this.#dependencies.map.members[member]?.peerAddress;
+    if (address !== undefined) this.#endpoint?.connect(address, 'revocation');
+  }
+
+  #sendRevocation(members: readonly MemberIndex[], message: Message): void {
+    for (const member of members) {
+      const address = this.#dependencies.map.members[member]?.peerAddress;
+      if (address !== undefined)
+        this.#endpoint?.send(address, this.#frameOf(message), 'revocation');
+    }
   }
 
   /**
@@ -297,27 +355,17 @@ export class RemotePeers implements Peers, Receiver {
     }
     const { map, clock } = this.#dependencies;
     const alive = members.filter((member) => map.isAlive(member));
-    const { detector } = map.gossip;
-    const delegate = alive.find((member) => !detector.isSlow(member)) ?? alive[0];
-    if (delegate === undefined || alive.length === 1) {
+    const isRelayed = alive.length > 1 && alive.every((member) => this.#farLinks.isFar(member));
+    if (!isRelayed || this.#endpoint === undefined || !mayRelay(map, call.request)) {
       this.sendRequest(members, call);
       return;
     }
-    const nowMs = clock.monotonicMs();
-    const typicalMs = detector.answerMs(delegate);
-    const waitMs = typicalMs === undefined ? RELAY_MS_UNKNOWN : RELAY_TIMEOUT_FACTOR * typicalMs;
-    const relay = { delegate, call, untilMs: nowMs + Math.max(RELAY_MS_MIN, waitMs) };
-    const { id } = this.#pendingRequests.open(members, call, nowMs, relay);
-    const others = alive.filter((member) => member !== delegate);
-    const targets = others.map((member) => map.nodeNumber(member));
-    this.#message.clear();
-    const { request } = call;
-    writeMessage(this.#message, { kind: 'relay', requestId: id, targets, request });
-    const isSendable = this.#message.length <= MESSAGE_BYTES_MAX && this.#endpoint !== undefined;
-    if (isSendable) this.#enqueue(delegate);
-    if (isSendable && BATCHES.has(request.kind)) this.counters.batchesSent += 1;
-    const unsent = isSendable ? members.filter((member) => !alive.includes(member)) : members;
-    for (const member of unsent) this.#settleSoon(id, member, LOST_UNSENT);
+    const open = this.#pendingRequests.open(members, call, clock.monotonicMs());
+    for (const member of members) {
+      if (!alive.includes(member)) this.#settleSoon(open.id, member, LOST_UNSENT);
+    }
+    if (BATCHES.has(call.request.kind)) this.counters.batchesSent += 1;
+    this.#relays.send(open);
     this.#sweepSoon();
   }
 
@@ -376,15 +424,18 @@ export class RemotePeers implements Peers, Receiver {
    * Handles a received frame. If it turns out to be malformed, its earlier messages have taken
    * effect.
    */
-  onFrame(frame: Buffer, from: Sender): void {
+  onFrame(bytes: Buffer, from: Sender): void {
     this.counters.framesReceived += 1;
     try {
+      const frame = isEnvelope(bytes) ? this.#envelopes.read(bytes, from.address) : bytes;
+      if (frame === undefined || frame.length >= BULK_BYTES) this.#farLinks.recordBulkFrom(from);
+      if (frame === undefined) return;
       const r = new ByteReader(frame);
       let isDetached = false;
       const header = readHeader(r);
       const guard = this.#handlers?.addressGuard;
       if (guard === undefined || guard.intercept(header, from)) return;
-      const member = this.#memberOf(header, from);
+      const member = this.#senders.memberOf(header, from);
       if (member === 'unknown' && this.#unknownMembers.handleFrame(header, r, from)) return;
       if (typeof member === 'string')
         this.#handlers?.foreignClusters.handleFrame(header, r, from.address);
@@ -418,7 +469,7 @@ export class RemotePeers implements Peers, Receiver {
     } catch (error) {
       this.counters.framesRefused += 1;
       this.#dependencies.log.warn('frame refused', {
-        ...this.#nameOf(from),
+        ...this.#senders.nameOf(from),
         why: messageOf(error),
       });
     }
@@ -433,63 +484,36 @@ export class RemotePeers implements Peers, Receiver {
     // On a stalled link, every TLS handshake may fail while the old gossip connection works.
     if (!map.isStalled(member)) map.gossip.detector.recordDisconnect(member, clock.monotonicMs());
     this.#giveUpRequestsTo(member);
+    this.onHangUp(peer);
+  }
+
+  /** A revocation may have been lost with the connection, or with the process of the member. */
+  onHangUp(peer: Address): void {
+    const member = this.#dependencies.map.memberAt(peer);
+    if (member === undefined) return;
+    for (const holder of this.#handlers?.leaseHolders ?? []) holder.endLeasesFrom(member);
   }
 
   #giveUpRequestsTo(member: MemberIndex): void {
-    for (const open of this.#pendingRequests.list()) {
-      if (open.relay?.delegate === member) this.#resendWithoutRelay(open);
-      this.#settle(open.id, member, { kind: 'lost', wasSent: true });
-    }
-  }
-
-  /**
-   * Returns the member that sent a frame: `unknown` if it joined in a later epoch, `foreign` if it
-   * has this cluster's id but another UUID, and undefined if the frame is rejected for another
-   * reason.
-   */
-  #memberOf(
-    { sender, clusterTag, clusterUuid, epoch, release }: FrameHeader,
-    from: Sender,
-  ): MemberIndex | 'unknown' | 'foreign' | undefined {
-    const { identity, map, log } = this.#dependencies;
-    const member = map.memberNumbered(sender);
-    const isSameCluster = clusterTag === map.clusterTag;
-    if (isSameCluster && identity.conflictsWith(clusterUuid)) {
-      this.counters.framesRefused += 1;
-      map.recordLinkFault(from.address, OTHER_UUID_FAULT);
-      return 'foreign';
-    }
-    // A frame from this node itself was meant for a node that previously had this address.
-    if (isSameCluster && member === map.self) return undefined;
-    const isLost = member !== undefined && map.isLost(member);
-    const isOld = isTooOld(release, map.topology.release);
-    if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
-    this.counters.framesRefused += 1;
-    if (isSameCluster && isLost) map.recordLostMemberContact(member);
-    if (isSameCluster && !isLost && !isOld && epoch > map.epoch) return 'unknown';
-    if (!isSameCluster) map.recordLinkFault(from.address, OTHER_CLUSTER_FAULT);
-    else if (isOld && !isLost) map.recordLinkFault(from.address, OLD_RELEASE_FAULT);
-    const reason =
-      isSameCluster && isOld && !isLost
-        ? explainOldRelease('the sender', map.topology.release)
-        : { why: isLost ? LOST : isSameCluster ? NO_MEMBER : OTHER_CLUSTER };
-    log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, ...reason });
-    return undefined;
-  }
-
-  /** Identifies the sender in the log. */
-  #nameOf({ address, machine }: Sender) {
-    const { map } = this.#dependencies;
-    const index = map.memberAt(address);
-    const member = index === undefined ? undefined : map.members[index]?.name;
-    return { member, peer: address, machine };
+    this.#relays.bypass(member);
+    this.#farLinks.reset(member);
+    for (const { id } of this.#pendingRequests.list()) this.#settle(id, member, LOST);
   }
 
   #handleMessage(member: MemberIndex, header: FrameHeader, message: Message): void {
     const { requestId } = message;
-    if (message.kind === 'reply') this.#settle(requestId, member, message.reply);
+    if (message.kind === 'reply') this.#handleReply(member, requestId, message.reply);
     else if (message.kind === 'gossip') this.#handleGossip(member, header, message);
     else this.#handleRequest(member, header, message);
+  }
+
+  #handleReply(member: MemberIndex, requestId: number, reply: Reply): void {
+    if (this.#farLinks.isFar(member)) {
+      this.#farLinks.acknowledge(member, requestId);
+      const transit = this.#pendingRequests.find(requestId)?.transit;
+      if (transit !== undefined) transit.isAnswered = true;
+    }
+    this.#settle(requestId, member, reply);
   }
 
   #handleRequest(
@@ -512,9 +536,12 @@ export class RemotePeers implements Peers, Receiver {
       arrival?.refusal ??
       checkLinearizable(map, requester, request);
     if (isWrite && !this.#deduplicator.isFirst(sender, requestId)) return;
-    if (requester === undefined || requester === map.self) return;
-    const reply = (response: Reply) => this.#reply(requester, requestId, response);
-    if (refused === undefined) this.#handlers?.responder.respond(request, reply, lateMs, sender);
+    if (requester === undefined || requester === map.self || map.isLost(requester)) return;
+    const isQueued = this.#farLinks.isFar(requester) && !bypassesQueue(request);
+    const priority = isQueued ? priorityOf(request) : undefined;
+    const reply = (response: Reply) => this.#reply(requester, requestId, response, priority);
+    const from = message.kind === 'relayed' ? message.requester : sender;
+    if (refused === undefined) this.#handlers?.responder.respond(request, reply, lateMs, from);
     else reply(refused);
   }
 
@@ -527,28 +554,6 @@ export class RemotePeers implements Peers, Receiver {
       const member = map.memberNumbered(target);
       if (member === undefined || member === map.self || !map.isAlive(member)) continue;
       if (this.#message.length <= MESSAGE_BYTES_MAX) this.#enqueue(member);
-    }
-  }
-
-  /**
-   * Resends a relayed request directly to the members that have not replied and may not have
-   * received it.
-   */
-  #resendWithoutRelay(open: PendingRequest): void {
-    const { id, relay, members } = open;
-    if (relay === undefined) return;
-    open.relay = undefined;
-    this.counters.relaysRepeated += 1;
-    this.#message.clear();
-    const { request } = relay.call;
-    writeMessage(this.#message, { kind: 'request', requestId: id, request });
-    for (const member of members) {
-      if (!isWaitingFor(open, member)) continue;
-      const fits = this.#message.length <= MESSAGE_BYTES_MAX;
-      if (fits && this.#dependencies.map.isAlive(member)) this.#enqueue(member);
-      // Settle later, because the callback may immediately send to a fallback and overwrite
-      // `#message`.
-      else this.#settleSoon(id, member, { kind: 'lost', wasSent: true });
     }
   }
 
@@ -589,11 +594,14 @@ export class RemotePeers implements Peers, Receiver {
     this.#handlers?.gossip.receive(member, exchange, message);
   }
 
-  #reply(member: MemberIndex, requestId: number, reply: Reply): void {
+  /** With a `priority`, the reply passes the queue for another data center. */
+  #reply(member: MemberIndex, requestId: number, reply: Reply, priority?: Priority): void {
     this.#message.clear();
     writeMessage(this.#message, { kind: 'reply', requestId, reply });
-    if (this.#message.length <= MESSAGE_BYTES_MAX) this.#enqueue(member);
-    else this.#reply(member, requestId, tooLarge(this.#message.length));
+    const { length } = this.#message;
+    if (length > MESSAGE_BYTES_MAX) this.#reply(member, requestId, refuseTooLarge(length));
+    else if (priority === undefined) this.#enqueue(member);
+    else this.#farLinks.sendReply(member, this.#message.copy(), priority);
   }
 
   /** Adds `#message` to the frame for `member`. */
@@ -613,10 +621,18 @@ export class RemotePeers implements Peers, Receiver {
 
   #flush(member: MemberIndex): void {
     const outbox = this.#outboxes[member];
-    const address = this.#dependencies.map.members[member]?.peerAddress;
-    if (outbox === undefined || outbox.isEmpty || address === undefined) return;
+    if (outbox === undefined || outbox.isEmpty) return;
+    this.#sendFrame(member, this.#takeFrame(outbox, member));
+  }
+
+  #takeFrame(outbox: Outbox, receiver: MemberIndex): Buffer {
     const { replica, rollback } = this.#dependencies;
-    const frame = outbox.take(replica.time, rollback.statesFor(member));
+    return outbox.take(replica.time, rollback.statesFor(receiver));
+  }
+
+  #sendFrame(member: MemberIndex, frame: Buffer): void {
+    const address = this.#dependencies.map.members[member]?.peerAddress;
+    if (address === undefined) return;
     this.counters.framesSent += 1;
     this.#endpoint?.send(address, frame);
   }
@@ -633,7 +649,7 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   #reportAllLost(id: number, members: readonly MemberIndex[]): void {
-    for (const member of members) this.#settle(id, member, { kind: 'lost', wasSent: true });
+    for (const member of members) this.#settle(id, member, LOST);
   }
 
   #sweepSoon(): void {
@@ -654,23 +670,34 @@ export class RemotePeers implements Peers, Receiver {
 
   #sweep(): void {
     const nowMs = this.#dependencies.clock.monotonicMs();
-    for (const open of this.#pendingRequests.listWithDeadline()) {
+    const pending = this.#pendingRequests.listWithDeadline();
+    if (this.#farLinks.isUsed) {
+      // The relays of a delegate that is down find another before its queue is dropped.
+      this.#relays.sweep(pending, nowMs);
+      this.#farLinks.sweep(nowMs);
+    }
+    for (const open of pending) {
       if (open.call.endsOnSilence) this.#watch(open, nowMs);
-      if (nowMs - open.sentMs >= LATE_REQUEST_MS) this.#hastenProbes(open);
+      if (nowMs - open.sentMs >= LATE_REQUEST_MS) this.#hastenProbes(open, nowMs);
       if (open.slowMs <= nowMs) {
         open.slowMs = Number.POSITIVE_INFINITY;
         open.call.onSlow?.();
       }
-      if (open.relay !== undefined && open.relay.untilMs <= nowMs) this.#resendWithoutRelay(open);
-      if (open.deadlineMs > nowMs) continue;
+      if (this.#farLinks.extendsDeadline(open, nowMs) || open.deadlineMs > nowMs) continue;
       this.#reportTimeouts(open, nowMs);
       this.#reportAllLost(open.id, open.members);
     }
   }
 
-  #hastenProbes(open: PendingRequest): void {
+  #hastenProbes(open: PendingRequest, nowMs: number): void {
+    // Such a request may wait in a queue. Its link reports a member that acknowledges nothing.
+    if (open.transit !== undefined && open.transit.priority !== 'urgent') return;
     for (const member of open.members) {
-      if (isWaitingFor(open, member)) this.#linkProbes.hasten(member);
+      if (!isWaitingFor(open, member)) continue;
+      const carrier = open.relay?.delegate ?? member;
+      const isUnderWay = open.transit !== undefined && open.transit.uncrossed.size > 0;
+      if (isUnderWay && this.#farLinks.isWorkingOff(carrier, nowMs, nowMs)) continue;
+      this.#linkProbes.hasten(member);
     }
   }
 
@@ -727,10 +754,5 @@ const BATCHES: ReadonlySet<Request['kind']> = new Set([
   'store-hints',
 ]);
 
+const LOST: PeerResponse = { kind: 'lost', wasSent: true };
 const LOST_UNSENT: PeerResponse = { kind: 'lost', wasSent: false };
-
-function tooLarge(bytes: number): Reply {
-  const why = `a message of ${bytes} bytes exceeds the limit of the other node`;
-  const fix = 'Request less at a time, or split the value over several keys.';
-  return { kind: 'refused', code: 'VALUE_TOO_LARGE', why, fix };
-}

@@ -13,11 +13,12 @@ const PEER = 'n2:9000' as Address;
 class Calls {
   readonly silent = new SilentPeers();
   readonly replaced: string[] = [];
-  readonly #openedMs = { data: 0, gossip: 0, probe: 0 };
+  readonly #openedMs = { data: 0, gossip: 0, probe: 0, revocation: 0 };
   #nowMs = 0;
   readonly #endpoint: Endpoint = {
     address: 'n1:9000' as Address,
     send: () => undefined,
+    connect: () => undefined,
     close: async () => undefined,
     reconnect: (_: Address, channel: Channel, forMs: number) => {
       if (this.#nowMs - this.#openedMs[channel] < forMs) return false;

@@ -19,7 +19,7 @@ const TIMEOUT_MS_MAX = 60_000;
  */
 const OWN_PAUSE_MS = 2_000;
 
-type WatchedChannel = Exclude<Channel, 'probe'>;
+type WatchedChannel = Extract<Channel, 'data' | 'gossip'>;
 
 interface Silence {
   readonly sinceMs: number;

@@ -3,12 +3,12 @@
 
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { Reply, Request } from '../../../dynamo/protocol/messages/messages.ts';
+import { refusal } from '../../../dynamo/protocol/messages/refusals.ts';
 import {
   isStray,
   slotNotHeldError,
 } from '../../../dynamo/replication/fast-path/batch-responder.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import { refusal } from './responder.ts';
 
 /** Requests that do not concern slots, and so are accepted from any member. */
 const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
@@ -38,6 +38,7 @@ const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
 const MULTI_KEY_READS: ReadonlySet<Request['kind']> = new Set([
   'compare-many',
   'read-many',
+  'read-objects',
   'scan-keys',
   'count-keys',
 ]);

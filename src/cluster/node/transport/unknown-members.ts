@@ -11,6 +11,7 @@ import type { ByteReader } from '../../../base/bytes.ts';
 import type { Clock, Sender } from '../../../base/host/host.ts';
 import type { Address } from '../../../base/ids.ts';
 import { type FrameHeader, type Message, readMessage } from '../../../dynamo/protocol/wire/wire.ts';
+import { decodeTopology } from '../../topology/topology-codec.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import { isListedTopology } from '../identity/listed-cluster.ts';
@@ -25,6 +26,15 @@ export interface UnknownMembersDependencies {
   readonly send: (to: Address, message: Message) => void;
   /** Adopts a topology. Throws like TopologyLearner.adopt(). */
   readonly take: (topology: Buffer) => void;
+}
+
+/**
+ * Whether a topology comes from the lost side of a recovery, whose epochs may be higher. In every
+ * successor of this node's topology, a lost member stays lost. Throws BAD_BYTES.
+ */
+function revivesLostMember(map: ClusterMap, encoded: Buffer): boolean {
+  const { members } = decodeTopology(encoded);
+  return map.members.some((_, index) => map.isLost(index) && members[index]?.membership !== 'lost');
 }
 
 export class UnknownMembers {
@@ -56,7 +66,7 @@ export class UnknownMembers {
       if (message.kind !== 'reply' || message.reply.kind !== 'topology') continue;
       if (message.reply.topology === undefined) continue;
       if (identity.bytes === undefined && !isListedTopology(map, message.reply.topology)) continue;
-      take(message.reply.topology);
+      if (!revivesLostMember(map, message.reply.topology)) take(message.reply.topology);
     }
     if (nowMs < this.#contact.dueMs || map.epoch !== epoch) return true;
     const isSameCluster = clusterUuid !== undefined && identity.bytes?.equals(clusterUuid) === true;

@@ -4,6 +4,7 @@
 //   request    JSON [topic, argument]
 //   response   JSON, or nothing if the node has no result or does not know the topic
 
+import { badBytes } from '../../../base/bytes.ts';
 import { json } from './call-codecs.ts';
 import { type CallName, PeerCall, type PeerRequest } from './peer-call.ts';
 
@@ -28,17 +29,17 @@ export class TopicCall<Topics extends Functions<Topics>> extends PeerCall<TopicP
     return this.encode([topic, argument]) as PeerRequest<ResultOf<Topics, Topic>>;
   }
 
-  /** Returns the handler that runs the requested function. */
+  /**
+   * Returns the handler that runs the requested function, and passes its errors on. A new form of
+   * an argument needs a new topic, or a gate on its release.
+   */
   dispatchTo(topics: Topics): (request: TopicPair) => unknown {
     return (request) => {
-      try {
-        const [topic, argument] = request as [keyof Topics, never];
-        return Object.hasOwn(topics, topic) ? topics[topic](argument) : undefined;
-      } catch (error) {
-        // A later release may send an argument that this release does not know.
-        if (error instanceof TypeError) return undefined;
-        throw error;
+      if (!Array.isArray(request) || typeof request[0] !== 'string') {
+        throw badBytes(`a request of the call ${this.name} names no topic`);
       }
+      const topic = request[0] as keyof Topics;
+      return Object.hasOwn(topics, topic) ? topics[topic](request[1] as never) : undefined;
     };
   }
 }

@@ -66,6 +66,13 @@ const LOCKED: LockReply = {
     { obstacle: undefined, unreachableHome: undefined, object: writes, purgedTime: 2 ** 52 },
     {
       obstacle: undefined,
+      unreachableHome: undefined,
+      object: writes,
+      purgedTime: 9,
+      erasedTime: 0,
+    },
+    {
+      obstacle: undefined,
       waiters: 'idle',
       unreachableHome: undefined,
       object: writes,

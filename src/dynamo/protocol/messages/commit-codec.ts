@@ -2,7 +2,7 @@
 // u8 index of its kind in the tables below, followed by its fields in the order of the table.
 // A value with an optional field has its own index after all kinds, and that field comes last.
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import {
   BYTES,
   type Codec,
@@ -88,29 +88,41 @@ export const COMMIT_REPLY = record<CommitReply>({
   positions: list(record({ provisional: VARINT, final: VARINT })),
 });
 
-const KEY_STATE = enumCodec<LockedKey['obstacle' | 'waiters']>(
-  [undefined, 'locked', 'undecided', 'moved', 'idle', 'unserved', 'congested'],
-  'obstacle',
-);
+const KEY_STATES = [
+  undefined,
+  'locked',
+  'undecided',
+  'moved',
+  'idle',
+  'unserved',
+  'congested',
+] as const;
+const HAS_ERASED_TIME = 0x80;
 const OPTIONAL_GROUP = optional(GROUP);
 
-/** A key has an obstacle or waiters, so both fields share the first byte. */
+/** A key has an obstacle or waiters, so both fields share the first byte with the flag. */
 const LOCKED_KEY: Codec<LockedKey> = {
   write(w, key) {
-    KEY_STATE.write(w, key.obstacle ?? key.waiters);
+    const flag = key.erasedTime === undefined ? 0 : HAS_ERASED_TIME;
+    w.u8(KEY_STATES.indexOf(key.obstacle ?? key.waiters) | flag);
     OPTIONAL_GROUP.write(w, key.unreachableHome);
     w.bytes(key.object);
     w.varint(key.purgedTime);
+    if (key.erasedTime !== undefined) w.varint(key.erasedTime);
   },
   read(r) {
-    const state = KEY_STATE.read(r);
+    const first = r.u8();
+    const index = first & ~HAS_ERASED_TIME;
+    if (index >= KEY_STATES.length) throw badBytes(`unknown obstacle ${index}`);
+    const state = KEY_STATES[index];
     const unreachableHome = OPTIONAL_GROUP.read(r);
     const object = r.bytes();
     const purgedTime = r.varint();
+    const erased = first === index ? undefined : { erasedTime: r.varint() };
     if (state !== 'idle' && state !== 'unserved' && state !== 'congested') {
-      return { obstacle: state, unreachableHome, object, purgedTime };
+      return { obstacle: state, unreachableHome, object, purgedTime, ...erased };
     }
-    return { obstacle: undefined, waiters: state, unreachableHome, object, purgedTime };
+    return { obstacle: undefined, waiters: state, unreachableHome, object, purgedTime, ...erased };
   },
 };
 

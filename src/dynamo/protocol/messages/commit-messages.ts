@@ -201,6 +201,8 @@ export interface LockedKey {
   readonly object: Buffer;
   /** See SuccessorOptions.purgedTime. */
   readonly purgedTime: number;
+  /** Of an absent key: see StaleWriteGuard.erasedTimeOf(). The default is `purgedTime`. */
+  readonly erasedTime?: number;
 }
 
 /** An upper bound on the encoded size of the small fields of a record or request, or of a key. */

@@ -7,6 +7,8 @@ import { type GroupId, readGroupId, writeGroupId } from '../group-id.ts';
 
 /** From this release on, nodes know these messages. */
 export const LEASE_RELEASE = 6;
+/** From this release on, a grantor revokes a lease before it expires, on which a holder relies. */
+export const EXPIRY_NOTICE_RELEASE = 7;
 
 /** Asks another primary of the group for a grant, or for its renewal. Reply: `lease-decided`. */
 export interface GrantRequest {

@@ -59,7 +59,9 @@ const COMMANDS = (
   const isLarge = index % 2 === 1;
   const cutoff = index % 3 === 0 ? 2 ** 51 : undefined;
   const home = index < 2 ? 'east' : '';
-  return { command, stream: index, leftMs: 3_000, termMax, home, isLarge, cutoff, attempt };
+  const sent = { command, stream: index, leftMs: 3_000, termMax, home, isLarge, cutoff, attempt };
+  const homeCheck = { members: [3, 4], term: 7, epoch: 2, ageMs: 1, contexts: key, copies: key };
+  return index === 0 ? { ...sent, homeCheck } : sent;
 });
 
 const entries = {

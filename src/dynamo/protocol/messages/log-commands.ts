@@ -139,6 +139,23 @@ export interface ForwardedCommand {
   readonly cutoff?: HybridTime | undefined;
   /** Identifies this transmission of the command, which left its first node `ageMs` earlier. */
   readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
+  /** Only the first command of a message has it, and it holds for all commands. */
+  readonly homeCheck?: ForwardedCheck | undefined;
+}
+
+/**
+ * What the members in the client's data center have reported (leader/proposals/home-check.ts). Its
+ * sender also waits for the copies in that data center.
+ */
+export interface ForwardedCheck {
+  readonly members: readonly MemberIndex[];
+  readonly term: number;
+  readonly epoch: number;
+  /** How long before `sentMs` the check began. */
+  readonly ageMs: number;
+  /** Items (batch-items.ts): each checked key with a vector, and the small objects among them. */
+  readonly contexts: Buffer;
+  readonly copies: Buffer;
 }
 
 /** The index is the code of a command. `get-ranges` is a `get` that has ranges. */
@@ -175,6 +192,7 @@ const RESULTS = [
 const HAS_HOME = 1;
 const IS_LARGE = 4;
 const HAS_CUTOFF = 8;
+const HAS_HOME_CHECK = 16;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
 /** Precedes a receipt in place of 0, for the previous receipt, or 1, for a new receipt. */
@@ -186,11 +204,18 @@ export function usesKeys(command: Command): command is Exclude<Command, Barrier>
   return command.kind === 'commit' ? command.request.kind === 'lock' : command.kind !== 'barrier';
 }
 
+/** Returns the entries with the writes of a command, if its result has a receipt for them. */
+export function entriesOf(result: Result): EntryRange | undefined {
+  return result.kind === 'ok' || result.kind === 'executed' ? result.receipt?.entries : undefined;
+}
+
 export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
   const w = new ByteWriter(128 * commands.length);
   w.varint(commands.length);
   let lastHome = '';
-  for (const { command, stream, leftMs, termMax, home, isLarge, cutoff, attempt } of commands) {
+  for (const forwarded of commands) {
+    const { attempt, command, cutoff, home, homeCheck, isLarge, leftMs, stream, termMax } =
+      forwarded;
     w.varint(attempt.sender);
     w.varint(attempt.number);
     w.varint(attempt.ageMs);
@@ -199,9 +224,10 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
     // Nearly all commands of a message have the same home.
     const flags = (home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : 0);
-    w.u8(cutoff === undefined ? flags : flags | HAS_CUTOFF);
+    w.u8(flags | (cutoff === undefined ? 0 : HAS_CUTOFF) | (homeCheck ? HAS_HOME_CHECK : 0));
     if (home !== lastHome) w.text(home);
     if (cutoff !== undefined) w.varint(cutoff);
+    if (homeCheck !== undefined) writeCheck(w, homeCheck);
     lastHome = home;
     writeCommand(w, command);
   }
@@ -222,10 +248,31 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
     const cutoff = flags & HAS_CUTOFF ? r.varint() : undefined;
     const isLarge = (flags & IS_LARGE) !== 0;
     const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
-    return { stream, leftMs, termMax, home, isLarge, cutoff, attempt, command: readCommand(r) };
+    const homeCheck = flags & HAS_HOME_CHECK ? readCheck(r) : undefined;
+    const command = readCommand(r);
+    const forwarded = { stream, leftMs, termMax, home, isLarge, cutoff, attempt, command };
+    return homeCheck === undefined ? forwarded : { ...forwarded, homeCheck };
   });
   r.end();
   return commands;
+}
+
+function writeCheck(w: ByteWriter, check: ForwardedCheck): void {
+  writeNumbers(w, check.members);
+  for (const number of [check.term, check.epoch, check.ageMs]) w.varint(number);
+  w.bytes(check.contexts);
+  w.bytes(check.copies);
+}
+
+function readCheck(r: ByteReader): ForwardedCheck {
+  return {
+    members: readNumbers(r),
+    term: r.varint(),
+    epoch: r.varint(),
+    ageMs: r.varint(),
+    contexts: r.bytes(),
+    copies: r.bytes(),
+  };
 }
 
 function writeCommand(w: ByteWriter, command: Command): void {

@@ -43,6 +43,14 @@ import {
 } from '../hash-tree.ts';
 import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from '../request.ts';
 import type { Issuer } from '../write-guard.ts';
+import {
+  HINT_OFFER,
+  HINT_VERDICTS,
+  LINK_USE,
+  OBJECTS,
+  OBJECTS_REQUEST,
+  TURN_REQUEST,
+} from './catch-up-messages.ts';
 import { ACCEPTED, BALLOT } from './consensus-messages.ts';
 import {
   FEED_LIST,
@@ -412,6 +420,9 @@ const REQUESTS: Formats<Request> = {
     }),
   ],
   'read-sync-points': [93, record({ keyspace: KEYSPACE, from: U32, slots: SLOTS })],
+  'offer-hints': [94, HINT_OFFER],
+  'read-objects': [95, OBJECTS_REQUEST],
+  'request-turn': [96, TURN_REQUEST],
   'scan-keys': [
     65,
     record<Body<Request, 'scan-keys'>>({
@@ -529,6 +540,9 @@ const REPLIES: Formats<Reply> = {
     }),
   ],
   'sync-points': [93, record({ points: list(optional(record({ own: VARINT, peer: VARINT }))) })],
+  'hint-verdicts': [94, HINT_VERDICTS],
+  objects: [95, OBJECTS],
+  'link-use': [96, LINK_USE],
   'scanned-keys': [65, SCANNED_KEYS],
   'picked-key': [66, record({ key: optional(BYTES) })],
   cursor: [67, record({ position: optional(KEY_POSITION) })],

@@ -20,6 +20,7 @@ import type {
   WriteRequest,
 } from '../request.ts';
 import type { Issuer } from '../write-guard.ts';
+import type { CatchUpReply, CatchUpRequest } from './catch-up-messages.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
 import type { FeedReply, FeedRequest } from './feed-messages.ts';
 import type { LeaseReply, LeaseRequest } from './lease-messages.ts';
@@ -39,7 +40,8 @@ import type { StringPagesReply, StringPagesRequest } from './string-messages.ts'
 import type { TransferReply, TransferRequest } from './transfer-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
-export type Request =
+/** The requests that replication serves (replication/replication-responder.ts). */
+export type ReplicationRequest =
   /** Merges an object into the receiver's copy. Reply: `stored`, once the copy is durable. */
   | StoreRequest
   /**
@@ -84,29 +86,9 @@ export type Request =
    * `wrote` or `refused`.
    */
   | (WriteRequest & Sent & Partial<Pick<Issuer, 'cutoff'>> & { readonly kind: 'coordinate-write' })
-  /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
-  | CountRequest
-  | ListingRequest
   | PurgeRequest
-  /** Begins or continues a flush, which deletes all keys of a keyspace. Reply: `position`. */
-  | BeginFlushRequest
-  /**
-   * Marks all writes of the keyspace that the watermark covers as obsolete. Reply: `flushed`, once
-   * that is durable.
-   */
-  | FlushRequest
-  /** Consensus requests for the next topology decision. */
-  | ConsensusRequest
   /** Reads the receiver's purge watermarks of some slots. Reply: `watermarks`. */
   | WatermarksRequest
-  /** Fetches the receiver's copies of all keys in a range of slots. Reply: `copies`. */
-  | CopyRequest
-  /** Exchanges topology state between the sender and the receiver. Reply: `topology`. */
-  | TopologyRequest
-  /** Awaits the receiver's earlier writes. Reply: `topology`. */
-  | FinishWritesRequest
-  /** A request from one node's Redis server to another's. Reply: `server-says`. */
-  | { readonly kind: 'ask-server'; readonly call: Buffer }
   /**
    * Forwards fast-path requests to a coordinator (forwarded-items.ts). Reply: `coordinated-many`.
    */
@@ -116,16 +98,40 @@ export type Request =
    */
   | (ItemsRequest & { readonly kind: 'read-many' })
   | HintsRequest
+  | CatchUpRequest
+  | LeaseRequest
+  | TransferRequest;
+
+export type Request =
+  | ReplicationRequest
+  /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
+  | CountRequest
+  | ListingRequest
+  /** Begins or continues a flush, which deletes all keys of a keyspace. Reply: `position`. */
+  | BeginFlushRequest
+  /**
+   * Marks all writes of the keyspace that the watermark covers as obsolete. Reply: `flushed`, once
+   * that is durable.
+   */
+  | FlushRequest
+  /** Consensus requests for the next topology decision. */
+  | ConsensusRequest
+  /** Fetches the receiver's copies of all keys in a range of slots. Reply: `copies`. */
+  | CopyRequest
+  /** Exchanges topology state between the sender and the receiver. Reply: `topology`. */
+  | TopologyRequest
+  /** Awaits the receiver's earlier writes. Reply: `topology`. */
+  | FinishWritesRequest
+  /** A request from one node's Redis server to another's. Reply: `server-says`. */
+  | { readonly kind: 'ask-server'; readonly call: Buffer }
   | RestoreManyRequest
   | ReservationRequest
   | BacklogRequest
   | UsageRequest
-  | LeaseRequest
   | LogRequest
   | FeedRequest
-  | TransferRequest
   | SnapshotRequest
-  /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
+  /** Reads the receiver's monotonic clock (protocol/leader-clocks.ts). Reply: `clock`. */
   | { readonly kind: 'read-clock' };
 
 /**
@@ -196,8 +202,8 @@ export interface StoreManyRequest extends ItemsRequest {
   readonly kind: 'store-many';
 }
 
-/** A request that a delegate may forward to the other replicas in its data center. */
-export type RelayableRequest = StoreRequest | StoreManyRequest;
+/** A request that carries copies to a replica. */
+export type CopiesRequest = StoreRequest | StoreManyRequest;
 
 /** Stores these objects, each with a hint for the node numbered `target`. Reply: `stored-many`. */
 export interface HintsRequest extends ItemsRequest {
@@ -323,6 +329,7 @@ export type Reply =
   | { readonly kind: 'buckets'; readonly differing: number }
   | RangesReply
   | SyncPointsReply
+  | CatchUpReply
   | PurgeReply
   | { readonly kind: 'raised' }
   | FlushPosition
@@ -397,7 +404,7 @@ export interface VersionReply {
    * the slot is being rebuilt, or the sender is a fallback that reaches R primaries.
    */
   readonly isRebuilding?: true;
-  /** See replication/register/expiry-rules.ts. */
+  /** See objects/expiry-rules.ts. */
   readonly hasExpiryMark?: true;
 }
 

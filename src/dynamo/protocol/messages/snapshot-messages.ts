@@ -33,6 +33,10 @@ export type SnapshotRequest =
   | ChangesRequest
   | ReadRequest;
 
+export function isSnapshotRequest(request: { readonly kind: string }): request is SnapshotRequest {
+  return request.kind.startsWith('snapshot-');
+}
+
 export type SnapshotReply =
   | LogsReply
   | { readonly kind: 'snapshot-confirmed' }

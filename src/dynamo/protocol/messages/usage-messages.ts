@@ -19,7 +19,7 @@ import { EVICTION_POLICIES, SAMPLES_MAX } from '../size-limit.ts';
 /** The fields of a SizeLimit. The index of a field is stored and sent. */
 export const LIMIT_FIELDS = ['bytes', 'policy', 'samples'] as const;
 
-/** A setting of the limit in the form of release 0.4.0 (keyspace/eviction/limit-settings.ts). */
+/** A setting of the limit as a number (keyspace/eviction/limit-settings.ts). */
 export interface LimitRegister {
   readonly field: (typeof LIMIT_FIELDS)[number];
   /**
@@ -67,6 +67,8 @@ export interface UsageRequest extends SharedUsageFields {
 
 export interface UsageReply extends SharedUsageFields {
   readonly kind: 'usage';
+  /** The settings of the limit that CONFIG SET has changed. Release 0.6.0 sends and uses none. */
+  readonly registers: readonly LimitRegister[];
   readonly usages: readonly Usage[];
   /**
    * The access statistics of the probed key; undefined if no key was probed, or if no access to it
@@ -95,7 +97,7 @@ const USAGE = checked(
 
 const HASHES = checked(BYTES, ({ length }) => length % 4 === 0, 'the hash of a key is truncated');
 
-/** Both messages begin with a list of registers, which is sent empty and ignored. */
+/** A request begins with a list of registers, which is sent empty and ignored. */
 const ACCESSES: Codec<Buffer> = {
   write(w, accesses) {
     LIMIT_REGISTERS.write(w, []);
@@ -110,7 +112,8 @@ const ACCESSES: Codec<Buffer> = {
 export const USAGE_REQUEST = record<Omit<UsageRequest, 'kind'>>({ accesses: ACCESSES, probe: U32 });
 
 export const USAGE_REPLY = record<Omit<UsageReply, 'kind'>>({
-  accesses: ACCESSES,
+  registers: LIMIT_REGISTERS,
+  accesses: HASHES,
   usages: list(USAGE),
   probed: optional(record<KeyAccesses>({ idleMs: VARINT, frequency: U8 })),
 });

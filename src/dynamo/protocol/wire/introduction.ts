@@ -16,9 +16,10 @@ const TAG = 1;
 /**
  * `member`: the sender works as a member. `moving`: it has started at a new address, and is not
  * admitted yet. `copy`: it has found that it must not take part. `stranger`: it refuses the
- * receiver as a node of another cluster.
+ * receiver as a node of another cluster. `survivor`: its cluster has declared the receiver lost,
+ * which is then the only listed member.
  */
-const STANDINGS = ['member', 'moving', 'copy', 'stranger'] as const;
+const STANDINGS = ['member', 'moving', 'copy', 'stranger', 'survivor'] as const;
 
 export type Standing = (typeof STANDINGS)[number];
 

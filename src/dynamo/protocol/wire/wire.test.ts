@@ -39,6 +39,7 @@ const HEADER: FrameHeader = {
 };
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 12_182 as Slot, key: Buffer.from('foo') };
 const COPY = { kind: 'store-copy', ...AT, object: Buffer.from('any bytes') } as const;
+const CALL = { kind: 'ask-server', call: Buffer.of(100, 1, 2) } as const;
 const MESSAGES: readonly Message[] = [
   {
     kind: 'request',
@@ -55,6 +56,8 @@ const MESSAGES: readonly Message[] = [
   { kind: 'relay', requestId: 5, targets: [1, 2 ** 21 - 1], request: COPY },
   { kind: 'relay', requestId: 6, targets: [], request: COPY },
   { kind: 'relayed', requestId: 7, requester: 2 ** 21 - 1, request: COPY },
+  { kind: 'relay', requestId: 8, targets: [2], request: CALL },
+  { kind: 'relayed', requestId: 9, requester: 1, request: CALL },
 ];
 
 const DISK_STATES: DiskStates = {
@@ -131,7 +134,7 @@ test('a frame has the bytes of its example', () => {
   writeHeader(w, { ...HEADER, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
-  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb71f 02 00000102 06 05';
+  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb727 02 00000102 06 05';
   deepEqual(read(Buffer.from(example.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 
@@ -227,7 +230,7 @@ test('the vote has the bytes of its example', () => {
   );
 });
 
-test('only copies to be stored can be relayed', () => {
+test('a read cannot be relayed', () => {
   const call = { kind: 'relay', requestId: 1, targets: [3] } as const;
   const request = { kind: 'read-version', ...AT } as unknown as typeof COPY;
   throws(

@@ -14,8 +14,8 @@
 //            u8 direction: 5 relayed │ u32 request id │ u32 requester's node number │ request
 //
 // The receiver of a `relay` executes the request and forwards it, as `relayed`, to the members that
-// the relay lists. Each of them replies to the requester directly. Only copies to be stored are
-// relayed.
+// the relay lists. Each of them replies to the requester directly. relayable.ts lists the requests
+// that may be relayed.
 
 import { type ByteReader, type ByteWriter, badBytes, copyUnpooled } from '../../../base/bytes.ts';
 import { type ClusterId, UUID_BYTES } from '../../../base/ids.ts';
@@ -32,7 +32,8 @@ import {
   writeReply,
   writeRequest,
 } from '../messages/message-codec.ts';
-import type { RelayableRequest, Reply, Request } from '../messages/messages.ts';
+import type { Reply, Request } from '../messages/messages.ts';
+import { isRelayable, type RelayableRequest } from './relayable.ts';
 import { RELEASE_BYTES, readRelease, writeRelease } from './release-field.ts';
 
 const WIRE_FORMAT = 14;
@@ -219,16 +220,16 @@ export function readMessage(r: ByteReader): Message {
   if (direction === GOSSIP) return { kind: 'gossip', requestId, gossip: readGossip(r) };
   if (direction === RELAY) {
     const targets = readMany(r, (each) => each.u32());
-    return { kind: 'relay', requestId, targets, request: readCopy(r) };
+    return { kind: 'relay', requestId, targets, request: readRelayable(r) };
   }
   if (direction === RELAYED) {
-    return { kind: 'relayed', requestId, requester: r.u32(), request: readCopy(r) };
+    return { kind: 'relayed', requestId, requester: r.u32(), request: readRelayable(r) };
   }
   throw badBytes(`unknown message direction ${direction}`);
 }
 
-function readCopy(r: ByteReader): RelayableRequest {
+function readRelayable(r: ByteReader): RelayableRequest {
   const request = readRequest(r);
-  if (request.kind === 'store-copy' || request.kind === 'store-many') return request;
+  if (isRelayable(request)) return request;
   throw badBytes(`a ${request.kind} request cannot be relayed`);
 }

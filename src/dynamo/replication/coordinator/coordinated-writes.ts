@@ -6,11 +6,20 @@ import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { isPagedString } from '../../../parts/datatypes/envelope.ts';
+import { carriedBytesOf, extraMs } from '../../admission/admission.ts';
 import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { covers } from '../../causality/version-vector.ts';
 import type { Merger } from '../../merge/merger.ts';
+import {
+  isUnconditionalPut,
+  needsRead,
+  resolveEdit,
+  usesPreviousValue,
+} from '../../objects/change.ts';
+import { mergedValues, mergeFailed } from '../../objects/merged-values.ts';
+import { coverageOf } from '../../objects/read-coverage.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { DISK_FULL } from '../../protocol/full-disks.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -30,28 +39,19 @@ import type {
   WriteOutcome,
 } from '../../protocol/request.ts';
 import { UNDECIDED_WRITE } from '../../protocol/undecided.ts';
-import { judgeWrite } from '../../protocol/write-guard.ts';
-import { carriedBytesOf, extraMs } from '../load/admission.ts';
+import { STALE_WRITE } from '../../protocol/write-guard.ts';
 import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
-import { availableFor, type LocatedKey, lacksRoom } from '../quorum/located-key.ts';
-import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
+import { availableFor, type LocatedKey, lacksRoom, listAttainable } from '../quorum/located-key.ts';
 import { type OverdueVerdicts, PutVerdicts } from '../quorum/put-verdicts.ts';
 import type { QuorumReader, QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
-import { coverageOf } from '../quorum/read-coverage.ts';
 import { ReplicatedWrite, type ReplicatedWriteOptions } from '../quorum/replicated-write.ts';
 import type { RequestPlacement } from '../quorum/request-placement.ts';
 import type { StoreBatches } from '../quorum/store-batches.ts';
 import { isSettledByOnePeer, planRepeat } from '../register/put-rules.ts';
-import {
-  isUnconditionalPut,
-  needsRead,
-  resolveEdit,
-  usesPreviousValue,
-} from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { KeyLocks } from '../replica/key-locks.ts';
-import type { LocallyAppliedWrite, TooLate } from '../replica/replica.ts';
-import type { Refusal, VersionOptions } from '../replica/write-builder.ts';
+import type { TooLate } from '../replica/replica.ts';
+import type { LocallyAppliedWrite, Refusal, VersionOptions } from '../replica/write-builder.ts';
 import { hasPagedString, StringAssembly } from '../strings/string-assembly.ts';
 
 export interface CoordinatedWriteDependencies {
@@ -67,8 +67,6 @@ interface CoordinatedWriteOptions
     VersionOptions {
   /** Node numbers of all replicas if this node is a fallback coordinator, otherwise empty. */
   readonly targets: readonly number[];
-  /** The monotonic time at which the write began on this node. */
-  readonly beganMs: number;
 }
 
 interface SentPut extends Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'deadlineMs'> {
@@ -117,9 +115,8 @@ export class CoordinatedWrites {
     need: QuorumRequirement,
   ): MaybePromise<WriteOutcome> {
     const { clock, primarySwitch, requestMs } = this.#context;
-    const beganMs = clock.monotonicMs();
-    const deadlineMs = beganMs + requestMs + extraMs(request);
-    const write = () => this.#write(request, located, { need, beganMs, deadlineMs });
+    const deadlineMs = clock.monotonicMs() + requestMs + extraMs(request);
+    const write = () => this.#write(request, located, { need, deadlineMs });
     if (located.holders === located.primaries) return write();
     // A write that waits for the switch is not registered, because the switch would wait for it.
     const switching = primarySwitch.whenCompleted(located.at);
@@ -132,10 +129,10 @@ export class CoordinatedWrites {
   #write(
     request: IssuedWrite,
     located: LocatedKey,
-    { need, beganMs, deadlineMs }: Pick<CoordinatedWriteOptions, 'need' | 'beganMs' | 'deadlineMs'>,
+    { need, deadlineMs }: Pick<CoordinatedWriteOptions, 'need' | 'deadlineMs'>,
   ): MaybePromise<WriteOutcome> {
     const { view } = this.#context;
-    for (const clause of need) {
+    for (const clause of listAttainable(view, located, need)) {
       const available = availableFor(view, located, clause);
       if (available.got < available.needed) return { kind: 'not-applied', ...available };
       if (request.change.kind !== 'delete' && lacksRoom(view, located, clause)) throw DISK_FULL;
@@ -145,9 +142,9 @@ export class CoordinatedWrites {
         return { kind: 'not-applied', ...noProgress(need), why: NO_PRIMARY };
       }
       const targets = located.holders.map((member) => view.nodeNumber(member));
-      return this.#put(request, located, { need, beganMs, deadlineMs, targets });
+      return this.#put(request, located, { need, deadlineMs, targets });
     }
-    const options = { need, beganMs, deadlineMs, targets: NO_TARGETS };
+    const options = { need, deadlineMs, targets: NO_TARGETS };
     if (!needsRead(request)) {
       const isExclusive = this.#placement.isExclusivePut(located, need);
       return this.#put(request, located, { ...options, isExclusive });
@@ -172,8 +169,7 @@ export class CoordinatedWrites {
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // The slot may have migrated away from this node in the meantime.
     const located = { ...this.#placement.locate(request, true), primaries, holders };
-    const beganMs = deadlineMs - this.#context.requestMs - extraMs(request);
-    const baseOptions = { need, beganMs, deadlineMs, targets: NO_TARGETS, isExclusive };
+    const baseOptions = { need, deadlineMs, targets: NO_TARGETS, isExclusive };
     const options = isAcknowledged
       ? baseOptions
       : this.#withRepeatOnMiss(request, located, baseOptions);
@@ -207,7 +203,7 @@ export class CoordinatedWrites {
       return { ...options, firstAttempt: { verdicts, repeat } };
     }
     const putSibling = () => this.#put(request, located, { ...options, isExclusive: false });
-    const repeatAsSibling = () => this.#repeat(options, putSibling);
+    const repeatAsSibling = () => this.#repeat({ need: options.need, isHidden: false }, putSibling);
     return { ...options, firstAttempt: { verdicts, repeat, repeatAsSibling } };
   }
 
@@ -271,7 +267,8 @@ export class CoordinatedWrites {
     // A restore yields to later writes, so it must see them.
     const afterTime = request.before === undefined ? put.verdicts.verdict : undefined;
     if (!intersects(need, need, keyspace)) return put.written;
-    return await this.#repeat(options, async () => {
+    const isHidden = afterTime !== undefined && this.#isTentative(located, options);
+    return await this.#repeat({ need, isHidden }, async () => {
       if (afterTime === undefined) {
         const outcome = await this.#readMissed(located, options, put);
         if (outcome !== undefined) return outcome;
@@ -280,18 +277,20 @@ export class CoordinatedWrites {
     });
   }
 
-  /** Runs a further attempt of a put, whose first attempt is stored. */
+  /**
+   * Runs a further attempt of a put, whose first attempt is stored. If that attempt `isHidden`, no
+   * client has seen it, and a newer value outranks it. Rejects with STALE_WRITE only in that case.
+   */
   async #repeat(
-    options: CoordinatedWriteOptions,
+    { isHidden, need }: { readonly isHidden: boolean; readonly need: QuorumRequirement },
     attempt: () => MaybePromise<WriteOutcome>,
   ): Promise<WriteOutcome> {
-    const { need } = options;
     try {
       const again = await attempt();
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
     } catch (error) {
       // A disk may reject the second write, for example. The first write may still become visible.
-      if (!(error instanceof KvorumError)) throw error;
+      if (!(error instanceof KvorumError) || (isHidden && error === STALE_WRITE)) throw error;
       return indeterminateOutcome(need);
     }
   }
@@ -326,7 +325,8 @@ export class CoordinatedWrites {
     if (read.kind === 'no-answer' || read.isOwn) return read;
     const { replica, stalls } = this.#context;
     const object = encodeObject(read.object);
-    const merged = stalls.run(object.length, () => replica.merge(keyspace, at, object));
+    const merge = () => replica.merge(keyspace, at, object, { source: 'other-nodes' });
+    const merged = stalls.run(object.length, merge);
     if (merged instanceof Promise) await this.#beforeDeadline(merged, options.deadlineMs);
     return read;
   }
@@ -483,24 +483,13 @@ export class CoordinatedWrites {
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
     const { deadlineMs } = options;
-    const { admission, replica, stalls } = this.#context;
-    const { issuer } = request;
-    const mustWait = () => {
-      const isResuming = admission.resumption !== undefined;
-      const isHeldUp = admission.pauses.hasPausedSince(options.beganMs);
-      return judgeWrite(issuer, { isHeldUp, isResuming }) === 'wait';
-    };
-    // The write of a peer waits on that peer.
-    const isRefused = () => issuer.kind === 'peer' && mustWait();
-    const whenResumed = () =>
-      issuer.kind !== 'peer' && mustWait() ? admission.resumption : undefined;
-    const writeOptions = { ...options, issuer, isRefused, whenResumed };
-    const write = () => replica.write(located.keyspace, located.at, request, writeOptions);
+    const { replica, stalls } = this.#context;
+    const write = () => replica.write(located.keyspace, located.at, request, options);
     const writing = stalls.run(carriedBytesOf(request), write);
     const applied =
       writing instanceof Promise ? this.#beforeDeadline(writing, deadlineMs) : writing;
     return thenOrNow(applied, (each) => {
-      if (each?.kind === 'too-late' && isRefused()) return lateOutcome(options.need);
+      if (each?.kind === 'too-late' && each.isHeldUp) return lateOutcome(options.need);
       return this.#replicate(each, located, options);
     });
   }

@@ -26,15 +26,26 @@ import { sleep } from '../../../base/host/host.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { COMPARED_BYTES_MAX } from '../../../parts/datatypes/strings/comparisons.ts';
 import type { Edit } from '../../../parts/datatypes/strings/edit.ts';
+import { carriedBytesOf, extraMs } from '../../admission/admission.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
 import { hiddenSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { Merger } from '../../merge/merger.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
-import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';
+import { isUnconditionalPut, needsRead } from '../../objects/change.ts';
+import { visibleSiblings } from '../../objects/expiring-head.ts';
+import { judgeObject } from '../../objects/expiry-rules.ts';
+import { mergedValues } from '../../objects/merged-values.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import { localFirst } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
+import { availableFallbacks } from '../../protocol/fallbacks.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import type { LeaderClocks } from '../../protocol/leader-clocks.ts';
+import {
+  countAlive,
+  noProgress,
+  type QuorumRequirement,
+} from '../../protocol/quorum-requirement.ts';
 import type {
   Failure,
   GetOutcome,
@@ -44,25 +55,20 @@ import type {
   WriteOutcome,
 } from '../../protocol/request.ts';
 import { narrowToRanges } from '../../protocol/string-values.ts';
-import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { Forwarder } from '../quorum/forwarder.ts';
 import { noHedges } from '../quorum/hedger.ts';
-import type { LeaderClocks } from '../quorum/leader-clocks.ts';
-import { countAlive, type LocatedKey } from '../quorum/located-key.ts';
-import { mergedValues } from '../quorum/merged-values.ts';
+import type { LocatedKey } from '../quorum/located-key.ts';
 import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
 import { RequestPlacement } from '../quorum/request-placement.ts';
 import { isRequestError } from '../quorum/retry-rules.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
-import { judgeObject } from '../register/expiry-rules.ts';
 import { isMajorityRead } from '../register/read-rules.ts';
-import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import { hasPagedString } from '../strings/string-assembly.ts';
 import { StringReads } from '../strings/string-reads.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
+import { type MayEvict, type Tombstone, writeEviction } from './eviction-write.ts';
 import type { LeaderPath, Routing } from './leader-path.ts';
 import { editOptimistically } from './optimistic-edits.ts';
 
@@ -106,6 +112,12 @@ export class Coordinator {
     const { ownDisk, reader, stores } = this;
     const dependencies = { merger, placement: this.#placement, reader, ownDisk, stores };
     this.#writer = new CoordinatedWrites(context, dependencies);
+  }
+
+  /** See writeEviction(). */
+  evict(at: KeyAt, mayEvict: MayEvict): Promise<Tombstone | undefined> {
+    const dependencies = { context: this.#context, ownDisk: this.ownDisk, batches: this.stores };
+    return writeEviction(dependencies, at, mayEvict);
   }
 
   /** Call this when members have been added. */
@@ -185,7 +197,7 @@ export class Coordinator {
   async #discardHidden(located: LocatedKey, object: StoredObject): Promise<void> {
     if (!this.#placement.isPrimary(located) || hiddenSiblings(object).length === 0) return;
     try {
-      await this.#context.replica.discardHidden(located.keyspace, located.at);
+      await this.#context.replica.discardHidden(located.at);
     } catch (error) {
       // A disk that rejects this write also rejects the writes of clients, which report the error.
       if (!(error instanceof KvorumError)) throw error;

@@ -4,10 +4,10 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { Edit } from '../../../parts/datatypes/strings/edit.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { EMPTY_OBJECT, liveSiblings, writeSibling } from '../../causality/siblings.ts';
+import { decide } from '../../objects/change.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { IssuedWrite, WriteReceipt } from '../../protocol/request.ts';
 import { WAITING_CLIENT } from '../../protocol/write-guard.ts';
-import { decide } from '../replica/change.ts';
 import { editOptimistically, type KeyAccess } from './optimistic-edits.ts';
 
 const KEY = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('n'), issuer: WAITING_CLIENT };

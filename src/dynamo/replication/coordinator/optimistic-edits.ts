@@ -3,10 +3,10 @@
 // not fit into one message.
 
 import type { Edit } from '../../../parts/datatypes/strings/edit.ts';
+import { resolveEdit } from '../../objects/change.ts';
+import { mergeFailed } from '../../objects/merged-values.ts';
 import { consistentReadLevel, type Keyspace } from '../../protocol/keyspace.ts';
 import type { GetOutcome, GetRequest, IssuedWrite, WriteOutcome } from '../../protocol/request.ts';
-import { mergeFailed } from '../quorum/merged-values.ts';
-import { resolveEdit } from '../replica/change.ts';
 
 export interface KeyAccess {
   readonly keyspace: Keyspace;

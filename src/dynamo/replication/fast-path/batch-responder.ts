@@ -8,6 +8,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
+import { DeferredItems } from '../../local-data/key-loads.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -20,8 +21,7 @@ import type {
 } from '../../protocol/messages/messages.ts';
 import { ACCEPTED } from '../register/put-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
-import { DeferredItems } from './key-loads.ts';
+import { type FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
 import { RebuildChecks } from './rebuild-checks.ts';
 
 /** Handles a request to store a single copy. */
@@ -34,7 +34,7 @@ export class BatchResponder {
 
   constructor(context: ReplicationContext, store: StoreCopy) {
     this.#context = context;
-    this.#copies = new FastPathCopies(context, context.replica);
+    this.#copies = context.replica.createFastPath();
     this.#store = store;
   }
 
@@ -93,12 +93,11 @@ export class BatchResponder {
   /** See #isKnown(). With `mayDefer`, an item whose key is on disk is left for later. */
   #storeItem(storing: StoreProgress, reader: ItemReader, isKnown: boolean, mayDefer = false): void {
     const { index, key, value } = reader;
-    const { replica, view } = this.#context;
+    const { view } = this.#context;
     // The sender may have a newer topology, in which this node is about to hold the slot.
     if (!view.isChanging && isStray(view, storing.keyspace, key.slot)) throw slotNotHeldError();
-    const sequence = isKnown && !replica.marks.isMarked(key) ? this.#copies.merge(key, value) : 0;
+    const sequence = isKnown ? this.#copies.merge(key, value, storing.sender ?? 'other-nodes') : 0;
     if (sequence > 0) {
-      replica.leases.noteChange(key, storing.sender ?? 'other');
       storing.lastSequence = sequence;
       storing.delayed = this.#copies.durable ?? storing.delayed;
       return;
@@ -118,20 +117,24 @@ export class BatchResponder {
   }
 
   #replyWhenStored(storing: StoreProgress): MaybePromise<Reply> {
-    if (storing.loading === undefined) return this.#replyWhenKept(storing);
-    return storing.loading.then(() => this.#replyWhenKept(storing));
+    if (storing.loading === undefined) return this.#replyWhenVisible(storing);
+    return storing.loading.then(() => this.#replyWhenVisible(storing));
   }
 
-  #replyWhenKept({ delayed, keyspace, lastSequence, single }: StoreProgress): MaybePromise<Reply> {
+  #replyWhenVisible({
+    delayed,
+    keyspace,
+    lastSequence,
+    single,
+  }: StoreProgress): MaybePromise<Reply> {
     const { replica } = this.#context;
-    const kept = replica.whenKept(keyspace, { sequence: lastSequence });
-    const revoking = replica.leases.whenRevoked();
-    const hasOtherWait = delayed !== undefined || revoking !== undefined;
-    const durable = hasOtherWait ? Promise.all([kept, delayed, revoking]) : kept;
+    const visible = replica.whenVisible(keyspace, { sequence: lastSequence });
+    const ready = delayed === undefined ? visible : Promise.all([visible, delayed]);
+    if (single === undefined)
+      return ready === undefined ? ALL_STORED : ready.then(() => ALL_STORED);
     // Prevents an unhandled rejection: the promise is not awaited if a single copy is rejected.
-    if (hasOtherWait) durable?.catch(() => undefined);
-    if (single !== undefined) return this.#replyWhenAllStored(durable, single);
-    return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);
+    ready?.catch(() => undefined);
+    return this.#replyWhenAllStored(ready, single);
   }
 
   async #storeOne(

@@ -8,6 +8,7 @@ import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { NO_RANGES } from '../../../parts/datatypes/strings/excerpt.ts';
+import type { Gate } from '../../admission/admission.ts';
 import { rankOfBlindWrite } from '../../causality/rank.ts';
 import { readVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
@@ -28,13 +29,7 @@ import {
   type WriteReceipt,
   type WrittenPut,
 } from '../../protocol/request.ts';
-import {
-  type Issuer,
-  judgeWrite,
-  UNKNOWN_TIME,
-  WAITING_CLIENT,
-} from '../../protocol/write-guard.ts';
-import type { Gate } from '../load/admission.ts';
+import { type Issuer, WAITING_CLIENT } from '../../protocol/write-guard.ts';
 import { NO_VALUE, UnversionedOutcomes } from './unversioned-outcomes.ts';
 
 /** The part of Store that runs requests. */
@@ -163,7 +158,6 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   #offer(index: number, change: Change | undefined): boolean {
     keySpan.pointAt(this.#keys.keyAt(index));
     if (keySpan.length > SMALL_PART_BYTES_MAX) return false;
-    if (change !== undefined && !this.#mayBatchWrite()) return false;
     this.#index = index;
     this.#isFinal = false;
     try {
@@ -174,15 +168,6 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     }
     if (this.#isFinal) this.confirm(index);
     return true;
-  }
-
-  /**
-   * A write may start long after its command, behind other keys or a read from disk. A batch knows
-   * no cutoff, so a write that has a cutoff goes to the coordinator.
-   */
-  #mayBatchWrite(): boolean {
-    const isResuming = this.#target.gate.resumption !== undefined;
-    return judgeWrite(this.issuer, { isResuming, overwrittenTime: UNKNOWN_TIME }) === 'run';
   }
 
   #start(change: Change | undefined): boolean {

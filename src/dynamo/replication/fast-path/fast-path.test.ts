@@ -2,13 +2,13 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { testContext } from '../../../../test/support/replication/test-context.ts';
 import { ByteSpan } from '../../../base/bytes.ts';
+import type { Meters } from '../../admission/request-meter.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { FastPathValue, type PreparedReplies } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { LeaseTable } from '../replica/leases/lease-table.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { Meters } from './batch-dependencies.ts';
 import { FastPath } from './fast-path.ts';
 
 test('a request that no batch accepts is counted only by the coordinator', () => {
@@ -20,7 +20,8 @@ test('a request that no batch accepts is counted only by the coordinator', () =>
     isOverruled: () => true,
   };
   const base = testContext({ view });
-  const context = { ...base, replica: { tentative: {}, leases: new LeaseTable(base) } as Replica };
+  const replica = { tentative: {}, leases: new LeaseTable(base), createFastPath: () => ({}) };
+  const context = { ...base, replica: replica as Replica };
   const batches = new FastPath(context, { forwarder: {} } as Coordinator, {} as Meters);
   const key = new ByteSpan();
   key.pointAt(Buffer.from('k'));

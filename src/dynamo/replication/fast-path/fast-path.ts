@@ -19,23 +19,27 @@
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
+import type { Meters } from '../../admission/request-meter.ts';
+import { KeyLoads } from '../../local-data/key-loads.ts';
 import {
   createFastPathCounters,
   type FastPathCounters,
   type UnbatchedReason,
 } from '../../protocol/fast-path-counters.ts';
-import type { FastPathRequests, FastPathValue, PreparedReplies } from '../../protocol/request.ts';
+import type {
+  FastPathRequests,
+  FastPathValue,
+  LocalRequests,
+  PreparedReplies,
+} from '../../protocol/request.ts';
 import { slotOfBytes } from '../../ring/slot.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { HotKeyCache } from '../hot-keys/hot-key-cache.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { FastPathCopies } from '../replica/fast-path-copies.ts';
-import type { Meters } from './batch-dependencies.ts';
+import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
-import type { LocalRequests } from './forward-responder.ts';
 import { ForwardRoutes } from './forward-routes.ts';
 import { ForwardedRequests } from './forwarded-requests.ts';
-import { KeyLoads } from './key-loads.ts';
 import { LoggedRequests } from './logged-requests.ts';
 import { PendingPuts } from './pending-puts.ts';
 import { PlainWrites } from './plain-writes.ts';
@@ -73,7 +77,7 @@ export class FastPath implements FastPathRequests {
 
   constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
     const counters = createFastPathCounters(context.replica.leases.counters);
-    const copies = new FastPathCopies(context, context.replica);
+    const copies = context.replica.createFastPath();
     const scheduler = new BatchScheduler(context, () => this.localReads.endTick());
     const sets = new ReplicaSets(context, coordinator, scheduler);
     const openPuts = new PendingPuts();
@@ -103,6 +107,11 @@ export class FastPath implements FastPathRequests {
     this.#forwarding = new ForwardedRequests(dependencies, routes);
     this.remoteReads = new RemoteReads(dependencies, routes);
     this.logged = new LoggedRequests(dependencies);
+  }
+
+  get holdsLease(): boolean {
+    for (const group of this.#context.replica.leases.active) if (group.held) return true;
+    return false;
   }
 
   get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {

@@ -11,10 +11,8 @@
 import { ByteSpan, ByteWriter } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import type { KeySpan } from '../../../parts/storage/engine.ts';
 import { writeVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { writeDot } from '../../protocol/field-codec.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import {
@@ -24,7 +22,7 @@ import {
   readPutItem,
 } from '../../protocol/messages/forwarded-items.ts';
 import type { CoordinatedMany, ItemsRequest } from '../../protocol/messages/messages.ts';
-import type { WrittenPut } from '../../protocol/request.ts';
+import type { LocalRequests, WrittenPut } from '../../protocol/request.ts';
 import {
   type Failure,
   FastPathValue,
@@ -34,17 +32,8 @@ import {
   type Receipt,
   type WriteOutcome,
 } from '../../protocol/request.ts';
-import { PEER } from '../../protocol/write-guard.ts';
-import type { Admission } from '../load/admission.ts';
-
-/**
- * Like FastPathRequests, but only for keys that this node coordinates: it never forwards a request.
- */
-export interface LocalRequests {
-  get(key: KeySpan, replies: PreparedReplies): boolean;
-  put(key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean;
-  load(key: KeySpan): Promise<void> | undefined;
-}
+import { createPeerIssuer, type Issuer } from '../../protocol/write-guard.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 
 /** Maximum reply size. Reads whose values would exceed it are not executed. */
 const REPLY_BYTES_MAX = 1024 * 1024;
@@ -59,9 +48,8 @@ const putValue = new FastPathValue();
  */
 export function coordinateMany(
   local: LocalRequests,
-  admission: Admission,
+  { admission, clock, view }: Pick<ReplicationContext, 'admission' | 'clock' | 'view'>,
   request: ItemsRequest,
-  view: Pick<ClusterView, 'ranksWrites'>,
 ): MaybePromise<CoordinatedMany> {
   const bytes = countWrittenBytes(request);
   // The requests cannot be queued, so they are admitted together. Each request then acquires its
@@ -69,7 +57,8 @@ export function coordinateMany(
   const kind = bytes > 0 ? 'write' : 'read';
   admission.enter(kind, bytes);
   admission.leave(kind, bytes);
-  return executeAll(local, request, new ForwardedResults(view.ranksWrites === true));
+  const issuer = createPeerIssuer(clock.monotonicMs());
+  return executeAll(local, request, new ForwardedResults(issuer, view.ranksWrites === true));
 }
 
 function executeAll(
@@ -137,7 +126,7 @@ function execute(
 class ForwardedResults implements PreparedReplies {
   readonly mayForward = false;
   readonly isForwarded = true;
-  readonly issuer = PEER;
+  readonly issuer: Issuer;
   count = 0;
   readonly #reportsTimes: boolean;
   readonly #results = new ByteWriter(INITIAL_BUFFER_BYTES);
@@ -150,7 +139,8 @@ class ForwardedResults implements PreparedReplies {
   #pendingCount = 0;
   #resolve: ((reply: CoordinatedMany) => void) | undefined;
 
-  constructor(reportsTimes: boolean) {
+  constructor(issuer: Issuer, reportsTimes: boolean) {
+    this.issuer = issuer;
     this.#reportsTimes = reportsTimes;
   }
 

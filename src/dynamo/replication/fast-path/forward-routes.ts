@@ -150,7 +150,7 @@ export class ForwardRoutes {
     const readRank = rank + (isLate || isRebuilding ? IMPAIRED_PENALTY * memberCount : 0);
     const writeRank = rank + (isUnfit ? IMPAIRED_PENALTY * memberCount : 0);
     // A forwarded put is dated by the clock of its coordinator.
-    const hasClock = coordinator.leaderClocks.at(member, nowMs) !== undefined;
+    const hasClock = coordinator.leaderClocks.prepare(member);
     return { tick, readRank, writeRank: hasClock ? writeRank : UNUSABLE, isRemote };
   }
 }

@@ -9,10 +9,11 @@
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { transferMs } from '../../admission/admission.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
 import { decodeOutcomes, readPutItem } from '../../protocol/messages/forwarded-items.ts';
+import type { PeerResponse } from '../../protocol/peers.ts';
 import { noProgress } from '../../protocol/quorum-requirement.ts';
 import {
   type Change,
@@ -24,7 +25,6 @@ import {
   SMALL_PART_BYTES_MAX,
   type WriteOutcome,
 } from '../../protocol/request.ts';
-import { transferMs } from '../load/admission.ts';
 import { isFinal, mayHaveRun } from '../quorum/retry-rules.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { Rules } from './replica-sets.ts';

@@ -52,6 +52,8 @@ export class ForwardedRequests {
 
   /** Implements FastPathRequests.put() by forwarding. */
   put(rules: Rules, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
+    // A batch carries no cutoff.
+    if (this.#dependencies.context.replica.guard.judgeBlind(replies.issuer) !== 'run') return false;
     const batch = batchToJoin(replies) ?? this.#route(rules, key);
     if (batch === undefined) return false;
     addPutItem(batch.items, key, value);

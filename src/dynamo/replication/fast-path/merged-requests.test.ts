@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import { EMPTY_VECTOR as context } from '../../causality/version-vector.ts';
-import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { ItemsRequest } from '../../protocol/messages/messages.ts';
+import type { OutgoingRequest, PeerResponse } from '../../protocol/peers.ts';
 import { MergedRequests } from './merged-requests.ts';
 
 const keyspace = 0 as KeyspaceNumber;
@@ -31,7 +31,7 @@ function createBatch(kind: 'store-many' | 'compare-many', keys: string, valueByt
 
 /** Sends each batch to its members, and returns the requests that the peers get. */
 function mergeAll(...batches: (readonly [number[], ReturnType<typeof createBatch>])[]) {
-  const sent: { member: number; keys: string; call: PeerCall }[] = [];
+  const sent: { member: number; keys: string; call: OutgoingRequest }[] = [];
   const requests = new MergedRequests({
     sendRequest([member = -1], call) {
       const reader = new ItemReader(keyspace, (call.request as ItemsRequest).items);

@@ -5,12 +5,12 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerCall, PeerResponse, RequestSender } from '../../protocol/cluster-view.ts';
 import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/messages/batch-items.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
+import type { OutgoingRequest, PeerResponse, RequestSender } from '../../protocol/peers.ts';
 
 /** An outgoing request that carries a batch of items. */
-export interface BatchCall extends PeerCall {
+export interface BatchCall extends OutgoingRequest {
   readonly items: BatchItems;
 }
 
@@ -63,14 +63,14 @@ export class MergedRequests {
   }
 }
 
-class MergedCall implements PeerCall {
+class MergedCall implements OutgoingRequest {
   request: MergedRequest;
   /** The longest timeout of the batches, since all of them wait for the transfer of the largest. */
   budgetMs = 0;
   slowAfterMs = Number.POSITIVE_INFINITY;
   /** Total size of all items in bytes. */
   length = 0;
-  readonly #pendingRequests: PeerCall[] = [];
+  readonly #pendingRequests: OutgoingRequest[] = [];
   readonly #parts: Buffer[] = [];
   /** For each merged batch, the index that follows its last item. */
   readonly #ends: number[] = [];

@@ -35,7 +35,7 @@ export class PlainWrites {
     if (!set.isWritable || openPuts.isResumed(key)) return 'declined';
     if (context.primarySwitch.isPending(key)) return 'declined';
     const batch = (set.puts as PutBatch | undefined) ?? this.#beginBatch(set);
-    const sequence = copies.put(set, key, value, batch.items);
+    const sequence = copies.put(set, key, value, batch.items, replies.issuer);
     if (sequence <= 0) return sequence === ON_DISK ? 'on-disk' : 'declined';
     openPuts.recordWritten(key, copies.written, sequence);
     if (set.lease !== undefined) set.lease.puts.count += 1;

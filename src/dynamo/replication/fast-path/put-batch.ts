@@ -17,15 +17,17 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { transferMs } from '../../admission/admission.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import { hasFallback, type PeerResponse } from '../../protocol/cluster-view.ts';
+import { hasFallback } from '../../protocol/fallbacks.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { BatchItems } from '../../protocol/messages/batch-items.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { OtherCopy, StoreManyRequest } from '../../protocol/messages/messages.ts';
+import type { PeerResponse } from '../../protocol/peers.ts';
 import {
   type Change,
   type Failure,
@@ -34,7 +36,6 @@ import {
   type WriteOutcome,
 } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import { transferMs } from '../load/admission.ts';
 import { type ReplicatedWrite, rankOfWritten } from '../quorum/replicated-write.ts';
 import { type SloppyQuorumOptions, SloppyQuorumWrite } from '../quorum/sloppy-quorum-write.ts';
 import { splitStoreReplies } from '../quorum/store-batches.ts';
@@ -334,7 +335,8 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   protected onAbsent(primary: MemberIndex, response: PeerResponse): void {
     const { view } = this.context;
     const { absent, keyspace, slot } = this.#options;
-    const isPerPut = !absent.includes(primary) && hasFallback(view, keyspace, slot, primary);
+    const isShared = absent.includes(primary) || this.sparesLinkTo(primary);
+    const isPerPut = !isShared && hasFallback(view, keyspace, slot, primary);
     if (isPerPut) this.#unbatch(this.#numbers.keys());
     for (const write of this.#unbatched?.values() ?? []) write?.onResponse(primary, response);
     this.#lost.push(primary);
@@ -363,6 +365,11 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   /** Turns all puts into individual writes and gives up each, so each reports its own progress. */
   giveUp(): void {
     this.#unbatch(this.#numbers.keys());
+    for (const write of this.#unbatched?.values() ?? []) write?.giveUp();
+  }
+
+  override onOverdue(): void {
+    if (!this.#isConfirmed) this.#unbatch(this.#numbers.keys());
     for (const write of this.#unbatched?.values() ?? []) write?.giveUp();
   }
 
@@ -523,12 +530,13 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
     return new ItemReader(this.#options.keyspace.number, this.items.view());
   }
 
-  /** Resolves when the puts that were added so far are as durable as the keyspace requires. */
+  /** Resolves when the local copies of the puts that were added so far count toward W. */
   #whenDurable(): Promise<void> {
     const { replica } = this.context;
-    const durable = replica.whenKept(this.#options.keyspace, { sequence: this.#sequence });
-    if (this.#delayed === undefined) return Promise.resolve(durable);
-    return Promise.all([durable, this.#delayed]).then(() => undefined);
+    const { keyspace, slot } = this.#options;
+    const visible = replica.whenVisible(keyspace, { sequence: this.#sequence }, slot);
+    if (this.#delayed === undefined) return Promise.resolve(visible);
+    return Promise.all([visible, this.#delayed]).then(() => undefined);
   }
 
   async #correctWith(index: number, outcome: Promise<WriteOutcome>): Promise<void> {

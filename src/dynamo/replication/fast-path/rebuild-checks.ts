@@ -5,9 +5,10 @@
 
 import { PlainObject } from '../../causality/plain-object.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { areLocal, callPeer } from '../../protocol/cluster-view.ts';
+import { areLocal } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { BatchItems, type ItemReader } from '../../protocol/messages/batch-items.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** The versions that one primary compares. */

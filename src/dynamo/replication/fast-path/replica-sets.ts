@@ -9,15 +9,11 @@
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import {
-  availableFallbacks,
-  type ClusterView,
-  fallbackDataCenter,
-  localFirst,
-  type PeerResponse,
-} from '../../protocol/cluster-view.ts';
+import { type ClusterView, localFirst } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
+import { availableFallbacks, fallbackDataCenter } from '../../protocol/fallbacks.ts';
 import { type Durability, haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
+import type { PeerResponse } from '../../protocol/peers.ts';
 import {
   countsTowardClause,
   defaultRequirement,
@@ -27,7 +23,7 @@ import {
 import type { Receipt } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { Hedger } from '../quorum/hedger.ts';
-import { availableFor, lacksRoom } from '../quorum/located-key.ts';
+import { availableFor, lacksRoom, listAttainable } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { GroupLease } from '../replica/leases/group-lease.ts';
 import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
@@ -73,6 +69,8 @@ export interface ReplicaSet extends PutBatchOptions, BatchQueue {
   readonly primaries: readonly MemberIndex[];
   /** Number of responses that a read needs, including this node's. */
   readonly r: number;
+  /** Whether a quorum read can replace a late primary by primaries of other data centers. */
+  readonly hasSubstitutes: boolean;
   /**
    * Every rotation of the other primaries that count for reads, with the local data center first.
    */
@@ -253,6 +251,7 @@ export class ReplicaSets {
       need,
       isExclusive: this.#coordinator.isExclusivePut({ holders, keyspace }, need),
       r: clause.needed,
+      hasSubstitutes: clause.orMajority !== undefined,
       orders,
       lease: this.#context.replica.leases.groupOf(keyspace.number, primaries),
       tick: -1,
@@ -281,7 +280,7 @@ export class ReplicaSets {
     const { view } = this.#context;
     const at = { keyspace: keyspace.number, slot, key: NO_BYTES };
     const located = { keyspace, at, primaries, holders };
-    return need.every((clause) => {
+    return listAttainable(view, located, need).every((clause) => {
       const isReachable = availableFor(view, located, clause).got >= clause.needed;
       return isReachable && !lacksRoom(view, located, clause);
     });

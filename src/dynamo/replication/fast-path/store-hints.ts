@@ -23,7 +23,7 @@ export async function storeHints(
     const { context, verdict } = merged;
     if (!descends(readVersion(new ByteReader(object)).context, context))
       others.push({ index, context, verdict });
-    await replica.whenKept(configured, merged);
+    await replica.whenVisible(configured, merged);
   };
   const reader = new ItemReader(keyspace, items);
   const storing: Promise<void>[] = [];

@@ -8,8 +8,8 @@ import { BlockCache } from '../../../parts/storage/sstable/block-cache.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject, writeVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../causality/siblings.ts';
-import type { PeerCall } from '../../protocol/cluster-view.ts';
 import { BatchItems } from '../../protocol/messages/batch-items.ts';
+import type { OutgoingRequest } from '../../protocol/peers.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { hashOf } from '../replica/key-marks.ts';
 import { type HotKey, HotKeyCache, READS_UNTIL_HOT } from './hot-key-cache.ts';
@@ -24,8 +24,8 @@ function keyOf(name: string): KeySpan {
 
 function setUp(t: TestContext) {
   const memory = new MemoryBudget(16 * 1024 * 1024, new BlockCache(0));
-  const calls: PeerCall[] = [];
-  const peers = { sendRequest: (_: unknown, call: PeerCall) => void calls.push(call) };
+  const calls: OutgoingRequest[] = [];
+  const peers = { sendRequest: (_: unknown, call: OutgoingRequest) => void calls.push(call) };
   const context = testContext({ engine: { memory }, peers });
   const hotKeys = new HotKeyCache(context);
   t.after(() => hotKeys.close());

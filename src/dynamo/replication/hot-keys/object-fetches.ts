@@ -6,7 +6,7 @@ import { ByteSpan } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { isSameDot } from '../../causality/dot.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/peers.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { PagedCopy } from '../strings/paged-copy.ts';

@@ -5,12 +5,13 @@
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
 import type { GrantRequest, LeaseReply } from '../../protocol/messages/lease-messages.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import { deservesLease } from '../register/lease-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { Grant } from '../replica/leases/grant.ts';
+import { Grant, type StoreTimes } from '../replica/leases/grant.ts';
 import type { GroupLease } from '../replica/leases/group-lease.ts';
+import { WriteDelays } from './write-delays.ts';
 
 /** After a holder has delayed a write for long, the group gets no lease for this time. */
 const LATE_HOLDER_PAUSE_MS = 2_000;
@@ -22,6 +23,8 @@ const RIVAL_PAUSE_MS = 750;
 
 export class Grantor {
   readonly #context: ReplicationContext;
+  /** How each member has delayed this node's writes, as the holder of any lease. */
+  readonly #delays: WriteDelays[] = [];
 
   constructor(context: ReplicationContext) {
     this.#context = context;
@@ -38,6 +41,7 @@ export class Grantor {
       if (wouldBeRefused) group.asksFromMs = nowMs + RIVAL_PAUSE_MS;
       return decided(false);
     }
+    if (this.#delays[sender]?.isPenalized(nowMs)) return decided(false);
     if (isRenewal) return decided(grant?.holder === sender && grant.id === id && grant.tryRenew());
     const isFree = grant === undefined && held === undefined;
     if (!isFree || nowMs < group.grantsFromMs || view.isSlow(sender)) return decided(false);
@@ -55,22 +59,30 @@ export class Grantor {
   #begin(group: GroupLease, holder: MemberIndex, id: number): void {
     const { clock, peers, replica, requestMs } = this.#context;
     const { events } = replica.leases.counters;
+    const delays = (this.#delays[holder] ??= new WriteDelays());
+    const onStored = (times: StoreTimes) => {
+      if (delays.record(times)) events.late += 1;
+    };
     const requestEnd = async () => {
       events.revoked += 1;
       const request = { kind: 'revoke-lease', group: group.id } as const;
-      const response = await callPeer(peers, holder, request, requestMs);
+      const response = await callPeer(peers, holder, request, requestMs, { isRevocation: true });
       // A holder that does not respond may only be paused or cut off, so its lease must expire.
       if (response.kind === 'lease-ended') grant.end();
     };
     const onEnd = () => {
       if (grant.isHolderLate) {
+        const { waitedMs } = grant;
+        const nowMs = clock.monotonicMs();
         events.late += 1;
-        group.grantsFromMs = clock.monotonicMs() + LATE_HOLDER_PAUSE_MS;
+        delays.record({ sinceMs: nowMs - waitedMs, holderMs: waitedMs, otherMs: 0 });
+        group.grantsFromMs = nowMs + LATE_HOLDER_PAUSE_MS;
       }
       group.grant = undefined;
       replica.leases.update(group);
     };
-    const grant: Grant = new Grant(clock, { holder, id, requestEnd, onEnd });
+    const grant: Grant = new Grant(clock, { holder, id, requestEnd, onEnd, onStored });
+    peers.prepareRevocation(holder);
     group.grant = grant;
     replica.leases.update(group);
   }

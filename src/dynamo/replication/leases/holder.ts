@@ -4,7 +4,7 @@
 
 import type { Timer } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import { LEASE_MS, PATIENCE_MS } from '../register/lease-rules.ts';
 import type { Comparison } from '../repair/comparison.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -64,7 +64,7 @@ export class Holder {
     const { clock, engine, replica, view } = this.#context;
     const { lease } = tenure;
     const keyspace = view.keyspace(group.id.keyspace);
-    const kept = replica.whenKept(keyspace, { sequence: engine.lastSequence() });
+    const kept = replica.whenDurable(keyspace, { sequence: engine.lastSequence() });
     if (kept instanceof Promise) {
       const lateMs = clock.monotonicMs() + PATIENCE_MS;
       await kept.catch(() => lease.end());

@@ -11,6 +11,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { GroupId } from '../../protocol/group-id.ts';
 import {
+  EXPIRY_NOTICE_RELEASE,
   type GrantRequest,
   LEASE_RELEASE,
   type LeaseReply,
@@ -54,6 +55,12 @@ export class Leases {
     this.#context.replica.leases.reset();
   }
 
+  endLeasesFrom(grantor: MemberIndex): void {
+    for (const { held, id } of this.#context.replica.leases.active) {
+      if (id.members.includes(grantor)) held?.end();
+    }
+  }
+
   respond(request: LeaseRequest, senderNode: number): MaybePromise<LeaseReply> {
     const sender = this.#context.view.memberNumbered(senderNode);
     assert(sender !== undefined, 'frames are accepted from members only');
@@ -79,11 +86,11 @@ export class Leases {
 
   #onDemand(group: GroupLease): void {
     const { log, view } = this.#context;
-    if (!view.hasRelease(LEASE_RELEASE) && !this.#hasReportedRelease) {
+    if (view.hasRelease(EXPIRY_NOTICE_RELEASE)) this.#holder.acquire(group);
+    else if (!this.#hasReportedRelease) {
       this.#hasReportedRelease = true;
       log.info('no read leases until all members are upgraded', {});
     }
-    this.#holder.acquire(group);
   }
 
   /** Whether this node may hold or grant the lease: all members are well, and nothing moves. */

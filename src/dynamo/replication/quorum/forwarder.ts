@@ -7,12 +7,16 @@
 
 import { formatErrorWithFix, hasCode, KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
+import { extraMs } from '../../admission/admission.ts';
 import { tick } from '../../causality/hybrid-clock.ts';
+import { isAddition, needsRead } from '../../objects/change.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { lateWriteCodeIn } from '../../protocol/late-write.ts';
+import type { LeaderClocks } from '../../protocol/leader-clocks.ts';
 import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages/messages.ts';
+import type { PeerResponse } from '../../protocol/peers.ts';
+import { TRANSIT_GRACE_MS } from '../../protocol/peers.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
   GetOutcome,
@@ -23,12 +27,9 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
-import { cutoffToSend, judgeDeparture, STALE_WRITE } from '../../protocol/write-guard.ts';
-import { extraMs } from '../load/admission.ts';
-import { isAddition, needsRead } from '../replica/change.ts';
+import { cutoffToSend, STALE_WRITE } from '../../protocol/write-guard.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type HedgeCounters, Hedger } from './hedger.ts';
-import type { LeaderClocks } from './leader-clocks.ts';
 import { ResponseCollector } from './response-collector.ts';
 import { isFinal, isRequestError, mayHaveRun, mayRepeat, mayTryNext } from './retry-rules.ts';
 
@@ -36,9 +37,6 @@ export interface ForwardedOptions {
   readonly keyspace: Keyspace;
   readonly need: QuorumRequirement;
 }
-
-/** Milliseconds added to the coordinator's timeout to allow for the transit of its response. */
-export const GRACE_MS = 200;
 
 /** `sentMs` is a lower bound, so an immediate retry could seem to precede the end of a pause. */
 const RESEND_DELAY_MS = 5;
@@ -78,7 +76,7 @@ export class Forwarder {
       return Promise.resolve({ kind: 'lost', wasSent: false });
     }
     const build = (nowMs: number) => writes.createRequest(Math.floor(nowMs - waitedMs));
-    return this.#clocks.forward(member, build, leftMs + writes.extraMs + GRACE_MS);
+    return this.#clocks.forward(member, build, leftMs + writes.extraMs + TRANSIT_GRACE_MS);
   }
 
   /** Forwards a read. Rejects if the request itself is invalid. */
@@ -133,16 +131,12 @@ export class Forwarder {
     request: IssuedWrite,
     deadlineMs: number,
   ): Promise<PeerResponse> {
-    const { admission, clock, view } = this.#context;
+    const { admission, clock, replica, view } = this.#context;
     const { issuer } = request;
     const onlyAdds = isAddition(request);
-    const judge = () => {
-      const isResuming = admission.resumption !== undefined;
-      return judgeDeparture(issuer, { isResuming, onlyAdds }, view);
-    };
     const send = async () => {
-      while (judge() === 'wait') await admission.resumption;
-      if (judge() === 'drop') throw STALE_WRITE;
+      while (replica.guard.whenResumed(issuer) !== undefined) await admission.resumption;
+      if (replica.guard.isDroppedOnDeparture(issuer, { onlyAdds })) throw STALE_WRITE;
       const cutoff = cutoffToSend(issuer, view);
       return await this.sendWrites(member, {
         waitedMs: 0,
@@ -244,7 +238,7 @@ class ForwardedGet extends ResponseCollector {
   }
 
   protected budgetAt(): number {
-    return this.context.requestMs + GRACE_MS;
+    return this.context.requestMs + TRANSIT_GRACE_MS;
   }
 
   protected addResponse(_: MemberIndex, response: PeerResponse): boolean {

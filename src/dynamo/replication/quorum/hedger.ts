@@ -38,9 +38,6 @@ export interface HedgeCounters {
 export function noHedges(): HedgeCounters {
   return { hedges: 0, hedgeWins: 0, hedgesDenied: 0, probes: 0 };
 }
-
-/** Time in milliseconds within which a healthy local disk completes a read or sync. */
-export const DISK_SLOW_MS = 30;
 /**
  * Minimum wait before a member counts as slow. A healthy member responds within a few milliseconds.
  */

@@ -2,13 +2,17 @@
 // request.
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import { availableFallbacks, type ClusterView } from '../../protocol/cluster-view.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { availableFallbacks } from '../../protocol/fallbacks.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   type Clause,
+  countAlive,
   countsTowardClause,
   defaultRequirement,
   type Progress,
+  type QuorumRequirement,
+  substituteIfShort,
 } from '../../protocol/quorum-requirement.ts';
 import { readsMajority } from '../register/split-rules.ts';
 
@@ -34,6 +38,17 @@ export function availableFor(view: ClusterView, located: LocatedKey, clause: Cla
   return { ...clause, got: countAvailable(view, located, clause) };
 }
 
+/** Returns the requirement with substitutes for the clauses that have too few available nodes. */
+export function listAttainable(
+  view: ClusterView,
+  located: LocatedKey,
+  need: QuorumRequirement,
+): QuorumRequirement {
+  if (need.every(({ orMajority }) => orMajority === undefined)) return need;
+  const count = (clause: Clause) => countAvailable(view, located, clause);
+  return need.flatMap((clause) => substituteIfShort(clause, count));
+}
+
 /** Whether too many of the nodes that `clause` counts have announced that they reject writes. */
 export function lacksRoom(view: ClusterView, located: LocatedKey, clause: Clause): boolean {
   const hasRoom = (member: MemberIndex) => member === view.self || !view.rejectsWrites(member);
@@ -51,15 +66,6 @@ export function takeFallback(fallbacks: IteratorObject<MemberIndex>, tried: Memb
   const fallback = fallbacks.find((member) => !tried.includes(member));
   if (fallback !== undefined) tried.push(fallback);
   return fallback;
-}
-
-/** Number of primaries that the clause counts and that seem alive. */
-export function countAlive(view: ClusterView, primaries: LocatedKey['primaries'], clause: Clause) {
-  let alive = 0;
-  for (const member of primaries) {
-    if (countsTowardClause(clause, view, member) && view.isAlive(member)) alive += 1;
-  }
-  return alive;
 }
 
 /** Whether this node is a fallback of the key that reaches R primaries, with R a majority. */

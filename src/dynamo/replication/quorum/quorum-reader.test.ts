@@ -6,10 +6,13 @@ import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { PeerResponse } from '../../protocol/peers.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
+import type { ExpiryMarks } from '../replica/expiry/expiry-marks.ts';
 import type { KeyMarks } from '../replica/key-marks.ts';
+import { LeaseTable } from '../replica/leases/lease-table.ts';
+import type { TentativePuts } from '../replica/tentative-puts.ts';
 import { noHedges } from './hedger.ts';
 import { QuorumReader } from './quorum-reader.ts';
 
@@ -32,9 +35,13 @@ async function readOf(seen: StoredObject, sent: StoredObject) {
       ...{ self: 0, memberCount: 2, primaries: () => primaries, holders: () => primaries },
       ...{ fallbacks: () => [], dataCenterOf: () => 'dc1', isAlive: () => true },
       isSlow: () => false,
+      keyspace: () => DEFAULT_KEYSPACE,
     },
     replica: {
-      marks: { whenApplied: () => undefined } as unknown as KeyMarks,
+      marks: { whenApplied: () => undefined, isDropped: () => false } as unknown as KeyMarks,
+      leases: new LeaseTable(testContext({})),
+      expiryMarks: { has: () => false } as unknown as ExpiryMarks,
+      tentative: { settle: (_at, reading) => reading } as TentativePuts,
       read: () => undefined,
       objectOf: () => EMPTY_OBJECT,
       merge: () => new Promise(() => {}),

@@ -10,6 +10,7 @@
 // The first replica to contact is chosen in a pseudorandom order. Clients that repeatedly read the
 // same keys in the same order therefore still reach every stale replica.
 
+import { logIfBug } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { isPagedString } from '../../../parts/datatypes/envelope.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
@@ -17,10 +18,13 @@ import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import { DISK_SLOW_MS } from '../../local-data/key-loads.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import { availableFallbacks, callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import { areLocal, listNeighbours } from '../../protocol/cluster-view.ts';
+import { availableFallbacks } from '../../protocol/fallbacks.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
+import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import {
   type Clause,
   countsTowardClause,
@@ -29,13 +33,14 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type { NoResponse } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
-import type { ChangeSource } from '../register/lease-rules.ts';
+import type { ChangeSource } from '../register/change-source.ts';
 import { isMajorityRead } from '../register/read-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { DISK_SLOW_MS, type HedgeCounters, Hedger } from './hedger.ts';
+import { type HedgeCounters, Hedger } from './hedger.ts';
 import { takeFallback } from './located-key.ts';
 import { ReadQuorum } from './read-quorum.ts';
 import { type MemberFilter, ResponseCollector } from './response-collector.ts';
+import { sendAcrossDataCenters } from './sloppy-quorum-write.ts';
 
 /**
  * Maximum number of concurrent read repairs. Beyond this limit, a repair is left to a later read.
@@ -50,7 +55,7 @@ export type ReadResult =
       readonly isOwn: boolean;
       /** The members whose copies were merged into the object. */
       readonly members: readonly MemberIndex[];
-      /** See register/expiry-rules.ts. */
+      /** See objects/expiry-rules.ts. */
       readonly hasExpiryMark: boolean;
     }
   | NoResponse;
@@ -185,7 +190,7 @@ export class QuorumReader {
 
   /** Sends the merged object to the primaries that have responded with an older version. */
   #repair({ keyspace, at, quorum, deadlineMs }: ReadTask, object: StoredObject): void {
-    const { clock, peers, view } = this.#context;
+    const { clock, view } = this.#context;
     const primaries = view.primaries(keyspace, at.slot);
     // Only primaries are repaired, because a fallback may receive data only together with a hint.
     const stale = quorum.stale(object).filter((member) => primaries.includes(member));
@@ -195,22 +200,31 @@ export class QuorumReader {
       return;
     }
     const encoded = encodeObject(object);
-    const others = stale.filter((member) => member !== view.self);
+    const others = this.#withFarNeighbours(stale, primaries).filter((each) => each !== view.self);
     this.counters.repairsSent += stale.length;
     this.#repairsInFlight += others.length;
     if (others.length > 0) {
-      peers.sendRequest(others, {
+      sendAcrossDataCenters(this.#context, others, {
         request: { kind: 'store-copy', ...at, object: encoded },
         budgetMs: deadlineMs - clock.monotonicMs(),
+        priority: 'background',
         onResponse: () => {
           this.#repairsInFlight -= 1;
         },
       });
     }
-    if (others.length === stale.length) return;
+    if (!stale.includes(view.self)) return;
     // A copy that only primaries have contributed to keeps a lease, like this node's own copy.
     const hasFallback = quorum.answered.some((member) => !primaries.includes(member));
-    this.#repairLocal(at, encoded, hasFallback ? 'other' : view.self);
+    this.#repairLocal(at, encoded, hasFallback ? 'other-nodes' : view.self);
+  }
+
+  /** A copy that crosses a link also goes to the other primaries there, which may lack it too. */
+  #withFarNeighbours(stale: readonly MemberIndex[], primaries: readonly MemberIndex[]) {
+    const { view } = this.#context;
+    const far = stale.filter((member) => !areLocal(view, [member]));
+    const neighbours = far.flatMap((member) => listNeighbours(view, member, primaries));
+    return [...new Set([...stale, ...neighbours])];
   }
 
   /**
@@ -221,7 +235,8 @@ export class QuorumReader {
     const { replica, view } = this.#context;
     try {
       await replica.merge(view.keyspace(at.keyspace, at.slot), at, encoded, { source });
-    } catch {
+    } catch (error) {
+      logIfBug(this.#context.log, 'repair of a key failed', error);
       this.counters.repairsSkipped += 1;
     }
   }
@@ -302,12 +317,9 @@ class VersionCollector extends ResponseCollector {
       this.outstanding.push(this.context.view.self);
       this.#pendingLocal = bytes
         .then((found) => this.#acceptLocal(found))
-        .catch((error) => {
-          this.hasMetIntent ||= error === UNDECIDED_TRANSACTION;
-          this.#failLocal();
-        });
-    } catch {
-      this.#failLocal();
+        .catch((error) => this.#failLocal(error));
+    } catch (error) {
+      this.#failLocal(error);
     }
   }
 
@@ -353,6 +365,11 @@ class VersionCollector extends ResponseCollector {
     return this.isFinished && !wasFinished;
   }
 
+  override onSlow(): void {
+    if (this.isFinished || this.askAnother()) return;
+    for (const clause of this.task.quorum.need) this.#contactSubstitutes(clause);
+  }
+
   /** Returns a primary for an unmet quorum clause. Fallbacks only replace unreachable members. */
   protected override chooseAnother({ isHedge = false } = {}): MemberIndex | undefined {
     const { quorum } = this.task;
@@ -384,7 +401,9 @@ class VersionCollector extends ResponseCollector {
    * Counts this node as failed because the local copy is unreadable. Other replicas must respond
    * instead.
    */
-  #failLocal(): void {
+  #failLocal(error: unknown): void {
+    logIfBug(this.context.log, 'read of a copy failed', error);
+    this.hasMetIntent ||= error === UNDECIDED_TRANSACTION;
     this.task.quorum.addFailure(this.context.view.self);
   }
 
@@ -432,8 +451,9 @@ class VersionCollector extends ResponseCollector {
     const { quorum } = this.task;
     for (const clause of quorum.need) {
       const missingCount = quorum.missingResponses(clause);
-      if (missingCount > 0)
-        this.#contact(missingCount - this.#outstandingIn(clause), clause.dataCenter);
+      if (missingCount === 0) continue;
+      this.#contact(missingCount - this.#outstandingIn(clause), clause.dataCenter);
+      if (missingCount > this.#outstandingIn(clause)) this.#contactSubstitutes(clause);
     }
     if (!quorum.isFull()) return false;
     // If the responses do not cover what the client has seen, another replica may have the missing
@@ -441,6 +461,15 @@ class VersionCollector extends ResponseCollector {
     const isBehind = quorum.isBehind();
     if (isBehind && this.outstanding.length === 0) this.#contact(1, undefined);
     return !isBehind;
+  }
+
+  /** Asks all other data centers, so that the nearest replicas complete the majority. */
+  #contactSubstitutes({ orMajority }: Clause): void {
+    if (orMajority === undefined || this.isFinished) return;
+    for (const _ of this.candidates) {
+      const member = this.takeCandidate('alive');
+      if (member !== undefined) this.ask(member);
+    }
   }
 
   #outstandingIn(clause: Clause): number {

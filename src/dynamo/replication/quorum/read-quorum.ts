@@ -11,6 +11,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   type Clause,
   countsTowardClause,
+  isMet,
   type MemberLocations,
   type Progress,
   type QuorumRequirement,
@@ -110,6 +111,8 @@ export class ReadQuorum {
 
   /** Returns the number of responses that one clause of the quorum requirement still needs. */
   missingResponses(clause: Clause): number {
+    const mayBeReplaced = clause.orMajority !== undefined;
+    if (mayBeReplaced && isMet(clause, (each) => this.#responseCountOf(each))) return 0;
     return Math.max(0, clause.needed - this.#responseCountOf(clause));
   }
 
@@ -127,8 +130,7 @@ export class ReadQuorum {
   /** Returns the outcome of a read that did not reach its quorum, with the reason. */
   noResponse(): NoResponse {
     const progress = this.#progress();
-    const isFull = progress.got >= progress.needed;
-    if (isFull) return { kind: 'no-answer', ...progress, isBehind: true };
+    if (this.isFull()) return { kind: 'no-answer', ...progress, isBehind: true };
     if (this.rebuilding === 0) return { kind: 'no-answer', ...progress };
     return { kind: 'no-answer', ...progress, isRebuilding: true };
   }

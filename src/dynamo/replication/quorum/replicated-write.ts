@@ -12,7 +12,7 @@ import type { StoreReport, StoreRequest } from '../../protocol/messages/messages
 import type { WriteOk, WriteOutcome } from '../../protocol/request.ts';
 import { decidePut } from '../register/put-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { LocallyAppliedWrite } from '../replica/replica.ts';
+import type { LocallyAppliedWrite } from '../replica/write-builder.ts';
 import type { PutVerdicts } from './put-verdicts.ts';
 import {
   type SloppyQuorumOptions,
@@ -175,14 +175,14 @@ export class ReplicatedWrite extends SloppyQuorumWrite<StoreReport> {
   async #closeIncarnations(): Promise<void> {
     const { replica, requestMs, view } = this.context;
     const others = this.#others;
-    const { keyspace } = this.#options;
     const primaries = this.#options.holders.map((member) => view.nodeNumber(member));
     const confirmation = { confirmed: this.#localWrite.context, primaries };
     try {
-      const object = await replica.closeIncarnations(keyspace, this.request, confirmation);
+      const object = await replica.closeIncarnations(this.request, confirmation);
       if (object === undefined || others.length === 0) return;
       const request = { ...this.request, object };
-      const call = { request, budgetMs: requestMs, onResponse: () => {} };
+      const priority = 'deferred';
+      const call = { request, budgetMs: requestMs, priority, onResponse: () => {} } as const;
       sendAcrossDataCenters(this.context, others, call);
     } catch (error) {
       // Ignore disk errors: the same disk also fails client writes, which report the error. The

@@ -1,12 +1,14 @@
 // Finds the replicas of a key, the nodes that may coordinate a request for it, and the quorum that
 // the request needs. All of it follows from this node's view of the cluster, without I/O.
 
+import { needsRead } from '../../objects/change.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
+import { coordinators, fallbackDataCenter } from '../../protocol/fallbacks.ts';
 import { type Keyspace, refuseDropped } from '../../protocol/keyspace.ts';
 import {
   type Clause,
+  countAlive,
   limitedTo,
   type QuorumRequirement,
   requirementOf,
@@ -17,9 +19,8 @@ import { haveSameMembers } from '../../ring/preference-list.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { isExclusivePut } from '../register/put-rules.ts';
 import { requiredPrimaries } from '../register/split-rules.ts';
-import { needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { countAlive, type LocatedKey } from './located-key.ts';
+import type { LocatedKey } from './located-key.ts';
 
 const NEEDS_PRIMARIES = {
   code: 'NOT_ENOUGH_REPLICAS',

@@ -11,15 +11,15 @@
 // forward-routes.ts), because it must know the members before it puts a key into a batch.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
+import type { OutgoingRequest, PeerResponse } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Hedger, PendingRead } from './hedger.ts';
 
 /** A `quick` member seems alive and has not been late recently. */
 export type MemberFilter = 'quick' | 'alive' | 'due-for-probe' | 'any';
 
-export abstract class ResponseCollector implements PeerCall, PendingRead {
+export abstract class ResponseCollector implements OutgoingRequest, PendingRead {
   abstract readonly request: Request;
   abstract readonly isFinished: boolean;
   budgetMs = 0;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { LatencyQuantile } from '../../admission/latency-quantile.ts';
 import { createSeededRng } from '../../ring/quota.ts';
-import { LatencyQuantile } from '../load/latency-quantile.ts';
 import { HedgeBudget } from './hedger.ts';
 import { ResponseTimes } from './response-times.ts';
 

@@ -9,8 +9,8 @@
 //   has not responded for SILENT_MS. Probes continue, and about five timely responses restore the
 //   member.
 
+import { LatencyQuantile } from '../../admission/latency-quantile.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { LatencyQuantile } from '../load/latency-quantile.ts';
 
 const HEDGE_QUANTILE = 0.95;
 /** Hedge delay used until a percentile is known. */

@@ -10,11 +10,11 @@
 //                        because it is busy or late: two nodes could then grant one lock
 
 import type { ErrorCode } from '../../../base/errors.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
+import { needsRead } from '../../objects/change.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { RemoteWriteOutcome } from '../../protocol/messages/messages.ts';
+import type { PeerResponse } from '../../protocol/peers.ts';
 import type { GetOutcome, WriteRequest } from '../../protocol/request.ts';
-import { needsRead } from '../replica/change.ts';
 
 /** Errors that mean that the request itself is invalid, so every other node would reject it too. */
 const REQUEST_ERRORS: readonly ErrorCode[] = [

@@ -25,18 +25,12 @@
 import type { Timer } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import {
-  areLocal,
-  availableFallbacks,
-  byDataCenter,
-  fallbackDataCenter,
-  type PeerResponse,
-  type RelayableCall,
-  type RequestSender,
-} from '../../protocol/cluster-view.ts';
+import { areLocal, byDataCenter, listNeighbours } from '../../protocol/cluster-view.ts';
+import { availableFallbacks, fallbackDataCenter } from '../../protocol/fallbacks.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { RelayableRequest } from '../../protocol/messages/messages.ts';
-import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import type { CopiesRequest } from '../../protocol/messages/messages.ts';
+import type { PeerResponse, Priority, RelayableCall, RequestSender } from '../../protocol/peers.ts';
+import { isMetBy, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DeadlineSweep, PendingWrite } from './deadline-sweep.ts';
 import { GrowingReceipt } from './growing-receipt.ts';
@@ -62,7 +56,7 @@ const PRIMARIES_WAIT_MS = 250;
 
 /** One object is both the request and the receiver of its responses, which saves allocations. */
 export abstract class SloppyQuorumWrite<Report> implements RelayableCall, PendingWrite {
-  abstract readonly request: RelayableRequest;
+  abstract readonly request: CopiesRequest;
   abstract readonly budgetMs: number;
   abstract readonly deadlineMs: number;
   readonly receipt: GrowingReceipt;
@@ -77,6 +71,8 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   #isStored = false;
   /** Defined while the write waits for the holder of a lease. */
   #holderFirst: HolderFirst | undefined;
+  /** The last such wait, once it is over. */
+  #endedWait: HolderFirst | undefined;
 
   constructor(context: ReplicationContext, options: SloppyQuorumOptions) {
     const { view } = context;
@@ -84,6 +80,19 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
     this.#options = options;
     this.quorum = new WriteQuorum(options.need, options.holders, view, options.own === view.self);
     this.receipt = new GrowingReceipt(this.quorum, options.keyspace.durability, view);
+  }
+
+  /** A write that the near replicas can decide waits behind the writes that need the link. */
+  get priority(): Priority {
+    const { view } = this.context;
+    const { holders, need } = this.#options;
+    const near = holders.filter((member) => areLocal(view, [member]) && view.isAlive(member));
+    return this.#holderFirst === undefined && isMetBy(need, near, view) ? 'deferred' : 'urgent';
+  }
+
+  /** The client gets its outcome on time, while the write goes on to another data center. */
+  onOverdue(): void {
+    this.giveUp();
   }
 
   /** Called when the local disk has not responded by the deadline. */
@@ -112,13 +121,15 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
       this.#send(members, via);
       return;
     }
-    const wait = new HolderFirst(grant, members, (hasEnded) => {
+    const resume = (hasEnded: boolean) => {
       this.#holderFirst = undefined;
+      this.#endedWait = wait;
       // After a change of the topology, the write may have to wait for a further grant.
       if (hasEnded && wait.later.length > 0) this.sendToPrimaries(wait.later, via);
       else if (wait.later.length > 0) this.#send(wait.later, via);
       for (const [member, response] of wait.failures) this.onResponse(member, response);
-    });
+    };
+    const wait = new HolderFirst(grant, this.context.clock, { members, resume });
     this.#holderFirst = wait;
     if (wait.first.length > 0) this.#send(wait.first, via);
   }
@@ -141,6 +152,7 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   onResponse(primary: MemberIndex, response: PeerResponse): void {
     const isStored = confirmsCopy(response, this.request);
     if (this.#holderFirst?.holdsBack(primary, response, isStored)) return;
+    if (isStored) this.#endedWait?.noteStoredBy(primary);
     if (!isStored) {
       // The local copy may stay ahead of both other primaries.
       this.#findLease()?.held?.end();
@@ -153,17 +165,18 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
 
   /** Sends the write to the next fallback for `primary`, or stores hints if there is none. */
   protected sendToFallbackFor(primary: MemberIndex): void {
-    const { clock, peers, replica, requestMs, view } = this.context;
+    const { clock, peers, requestMs, view } = this.context;
     const { keyspace, own, slot } = this.#options;
     const where = fallbackDataCenter(view, keyspace, primary);
     const fallbacks = availableFallbacks(view, keyspace, slot, where);
-    const fallback = takeFallback(fallbacks, (this.#contactedFallbacks ??= []));
+    const contacted = (this.#contactedFallbacks ??= []);
+    const fallback = this.sparesLinkTo(primary) ? undefined : takeFallback(fallbacks, contacted);
     const target = view.nodeNumber(primary);
     // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.
     const budgetMs = this.isDecided() ? requestMs : this.deadlineMs - clock.monotonicMs();
     if (fallback === undefined || budgetMs <= 0) {
       // A fallback coordinator has stored hints for all primaries together with the object.
-      if (own === view.self) replica.hinted.addHints(target, this.listKeys());
+      if (own === view.self) this.#storeHints(primary);
       this.quorum.addFailure(primary);
       return;
     }
@@ -177,8 +190,31 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
     peers.sendRequest([fallback], {
       request: withHint(this.request, target),
       budgetMs,
+      priority: areLocal(view, [fallback]) ? undefined : this.priority,
+      onOverdue: () => this.onOverdue(),
       onResponse,
     });
+  }
+
+  /**
+   * Whether a hint on this node replaces the fallback of a primary in another data center. If that
+   * primary is alive, the link is probably full, and each fallback would cross it again. If one of
+   * its neighbours is alive, that replica takes over the hint (repair/link-hints.ts).
+   */
+  protected sparesLinkTo(primary: MemberIndex): boolean {
+    const { view } = this.context;
+    if (areLocal(view, [primary])) return false;
+    const hasNeighbour = listNeighbours(view, primary, this.#options.holders).length > 0;
+    if (!view.isAlive(primary) && !hasNeighbour) return false;
+    return this.isDecided() || this.priority === 'deferred';
+  }
+
+  /** The age of a hint for another data center is part of the lag, so it dates from the write. */
+  #storeHints(primary: MemberIndex): void {
+    const { clock, replica, requestMs, view } = this.context;
+    const startMs = this.deadlineMs - Math.max(this.budgetMs, requestMs);
+    const ageMs = areLocal(view, [primary]) ? 0 : clock.monotonicMs() - startMs;
+    replica.hinted.addHints(view.nodeNumber(primary), this.listKeys(), ageMs);
   }
 
   protected awaitLocalCopy(durable: Promise<unknown>): void {
@@ -231,11 +267,11 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   }
 }
 
-function confirmsCopy({ kind }: PeerResponse, request: RelayableRequest): boolean {
+function confirmsCopy({ kind }: PeerResponse, request: CopiesRequest): boolean {
   return kind === (request.kind === 'store-copy' ? 'stored' : 'stored-many');
 }
 
-function withHint(request: RelayableRequest, target: number) {
+function withHint(request: CopiesRequest, target: number) {
   if (request.kind === 'store-copy') return { ...request, kind: 'store-hint', target } as const;
   return { ...request, kind: 'store-hints', target } as const;
 }

@@ -8,14 +8,23 @@
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerCall, PeerResponse, Peers } from '../../protocol/cluster-view.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/messages/batch-items.ts';
-import type { OtherCopy, Reply, Request, StoreRequest } from '../../protocol/messages/messages.ts';
+import type {
+  CopiesRequest,
+  OtherCopy,
+  Reply,
+  StoreRequest,
+} from '../../protocol/messages/messages.ts';
+import type { OutgoingRequest, PeerResponse, RelayableCall } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** A store request whose object may be batched with other objects. */
-interface BatchableStore extends PeerCall {
+interface BatchableStore extends OutgoingRequest {
   readonly request: StoreRequest;
+}
+
+interface StoreSender {
+  sendRequest(members: readonly MemberIndex[], call: RelayableCall): void;
 }
 
 /**
@@ -26,24 +35,26 @@ const OBJECT_BYTES_MAX = 16 * 1024;
 
 export class StoreBatches {
   readonly #context: ReplicationContext;
+  readonly #sender: StoreSender;
   readonly #key = new KeySpan();
   /** The batches of this tick, by their keyspace and receivers. */
   readonly #batches = new Map<string, StoreBatch>();
 
-  constructor(context: ReplicationContext) {
+  constructor(context: ReplicationContext, sender: StoreSender = context.peers) {
     this.#context = context;
+    this.#sender = sender;
   }
 
   /** Like Peers.sendRequest(), but sends the request in a batch at the end of the tick. */
   sendRequest(members: readonly MemberIndex[], call: BatchableStore): void {
-    const { clock, peers, requestMs } = this.#context;
+    const { clock, requestMs } = this.#context;
     const { keyspace, key, object } = call.request;
     const canBatch =
       Math.max(key.length, object.length) <= OBJECT_BYTES_MAX &&
       // A write that is close to its deadline must not shorten the timeout of the whole batch.
       call.budgetMs > requestMs / 2;
     if (!canBatch) {
-      peers.sendRequest(members, call);
+      this.#sender.sendRequest(members, call);
       return;
     }
     const name = `${keyspace}:${members}`;
@@ -51,7 +62,7 @@ export class StoreBatches {
     if (batch === undefined || batch.items.length >= BATCH_BYTES_MAX) {
       batch?.send();
       if (this.#batches.size === 0) clock.atTickEnd(() => this.sendAll());
-      batch = new StoreBatch(peers, members, keyspace);
+      batch = new StoreBatch(this.#sender, members, keyspace);
       this.#batches.set(name, batch);
     }
     batch.add(this.#key.of(call.request), call);
@@ -68,23 +79,27 @@ export class StoreBatches {
   }
 }
 
-class StoreBatch implements PeerCall {
+class StoreBatch implements RelayableCall {
   readonly items = BatchItems.take();
   budgetMs = Number.POSITIVE_INFINITY;
-  readonly #peers: Peers;
+  readonly #sender: StoreSender;
   readonly #members: readonly MemberIndex[];
   readonly #keyspace: StoreRequest['keyspace'];
   /** The batched requests, by item index. */
   readonly #pendingRequests: BatchableStore[] = [];
   #responseCount = 0;
 
-  constructor(peers: Peers, members: readonly MemberIndex[], keyspace: StoreRequest['keyspace']) {
-    this.#peers = peers;
+  constructor(
+    sender: StoreSender,
+    members: readonly MemberIndex[],
+    keyspace: StoreRequest['keyspace'],
+  ) {
+    this.#sender = sender;
     this.#members = members;
     this.#keyspace = keyspace;
   }
 
-  get request(): Request {
+  get request(): CopiesRequest {
     return { kind: 'store-many', keyspace: this.#keyspace, items: this.items.view() };
   }
 
@@ -98,7 +113,7 @@ class StoreBatch implements PeerCall {
   }
 
   send(): void {
-    this.#peers.sendRequest(this.#members, this);
+    this.#sender.sendRequest(this.#members, this);
   }
 
   onResponse(member: MemberIndex, response: PeerResponse): void {

@@ -23,6 +23,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   type Clause,
   countsTowardClause,
+  isMet,
   type MemberLocations,
   type Progress,
   type QuorumRequirement,
@@ -83,8 +84,8 @@ export class WriteQuorum {
       if (clause.among !== undefined && this.#needsPrimary) {
         isReached &&= this.#count(clause, isStored) > 0;
       }
-      isReached &&= this.#count(clause, isDurable) >= clause.needed;
-      isImpossible ||= this.#count(clause, mayBeDurable) < clause.needed;
+      isReached &&= this.#isMet(clause, isDurable);
+      isImpossible ||= !this.#isMet(clause, mayBeDurable);
     }
     return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
@@ -122,14 +123,14 @@ export class WriteQuorum {
     if (this.#fallbacks === undefined) return false;
     return this.#need.some((clause) => {
       const { needed } = clause;
-      return this.#count(clause, isStored) < needed && this.#count(clause, mayBeStored) >= needed;
+      return !this.#isMet(clause, isStored) && this.#count(clause, mayBeStored) >= needed;
     });
   }
 
   /** Whether some clause has too few copies on primaries. */
   get needsFallbacks(): boolean {
     if (this.#fallbacks === undefined) return false;
-    return this.#need.some((clause) => this.#count(clause, isStored) < clause.needed);
+    return this.#need.some((clause) => !this.#isMet(clause, isStored));
   }
 
   /** Members with a durable copy: primaries in order of preference, then fallbacks. */
@@ -169,6 +170,11 @@ export class WriteQuorum {
 
   #record(primary: MemberIndex, copy: CopyState): void {
     this.#copies[this.#primaries.indexOf(primary)] = copy;
+  }
+
+  #isMet(clause: Clause, test: (copy: CopyState) => boolean): boolean {
+    if (clause.orMajority === undefined) return this.#count(clause, test) >= clause.needed;
+    return isMet(clause, (each) => this.#count(each, test));
   }
 
   /** Counts the primaries of the clause whose copies pass the test. */

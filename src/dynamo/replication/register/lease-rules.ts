@@ -13,22 +13,25 @@
 // The holder is never ahead of a majority either. A copy from a grantor is on two primaries, and
 // its own put is tentative until a grantor has it. Any other change ends the lease.
 //
+// The pause of a virtual machine stops both clocks of the holder. So a grantor revokes a lease
+// before it expires, and the holder reads its sockets before each command (flow/held-input.ts).
+//
 // Sources: Gray, Cheriton: "Leases" (SOSP 1989). Moraru, Andersen, Kaminsky: "Paxos Quorum Leases"
 // (SoCC 2014). Baker et al.: "Megastore" (CIDR 2011), for the slots that a replica has completely.
 
+import { lengthenByDrift } from '../../../base/host/clock-drift.ts';
+import { EXPIRY_MARK_MS } from '../../objects/expiry-rules.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
-import { EXPIRY_MARK_MS } from './expiry-rules.ts';
 import { isSettledByOnePeer } from './put-rules.ts';
 
 /** How long a holder uses a lease, from the time of its request. */
 export const LEASE_MS = 175;
-/**
- * A grantor honors it for a fifth longer, from the arrival of the request. That covers two clocks
- * which chrony slews in opposite directions at its highest rate.
- */
-export const HONORED_MS = 1.2 * LEASE_MS;
+/** How long a grantor honors it, from the arrival of the request. */
+export const HONORED_MS = lengthenByDrift(LEASE_MS);
+/** A grant lasts at least this long after its revocation, unless the holder confirms the end. */
+export const NOTICE_MS = HONORED_MS - LEASE_MS;
 /** A grantor renews no lease for which a write has waited this long, so none waits for 0.3 s. */
 export const PATIENCE_MS = 70;
 
@@ -88,17 +91,6 @@ export function chooseFirstReceivers(
   holder: MemberIndex | undefined,
 ): readonly MemberIndex[] {
   return holder === undefined ? others : [holder];
-}
-
-/**
- * Where the change of a local copy comes from: a tentative put of this node, a committed entry, a
- * member whose copy is not tentative, or anything else, such as a direct write or a fallback.
- */
-export type ChangeSource = 'put' | 'log' | MemberIndex | 'other';
-
-/** Whether a lease of the group with these members survives a change on any one of them. */
-export function keepsLease(source: ChangeSource, members: readonly MemberIndex[]): boolean {
-  return typeof source === 'number' ? members.includes(source) : source !== 'other';
 }
 
 /** The requests that a primary gets for a group in a second. */

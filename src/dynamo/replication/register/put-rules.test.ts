@@ -7,8 +7,8 @@ import { fromMillis } from '../../causality/hybrid-clock.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
+import { nextObject, replacement } from '../../objects/next-object.ts';
 import { SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
-import { nextObject, replacement } from '../replica/next-object.ts';
 import { planRepeat } from './put-rules.ts';
 
 const NOW_MS = 1_800_000_000_000;

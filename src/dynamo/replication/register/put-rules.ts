@@ -35,6 +35,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   type Clause,
   intersects,
+  isMet,
   type QuorumRequirement,
 } from '../../protocol/quorum-requirement.ts';
 
@@ -68,7 +69,7 @@ export function isExclusivePut(
   countAlive: (clause: Clause) => number,
 ): boolean {
   if (keyspace.conflictRule !== 'siblings' || !intersects(need, need, keyspace)) return false;
-  return need.every((clause) => countAlive(clause) >= clause.needed);
+  return need.every((clause) => isMet(clause, countAlive));
 }
 
 /**

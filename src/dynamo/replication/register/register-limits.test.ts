@@ -5,9 +5,9 @@ import { test } from 'node:test';
 import { actorOf } from '../../causality/dot.ts';
 import { fromMillis } from '../../causality/hybrid-clock.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import { nextObject, replacement } from '../../objects/next-object.ts';
 import { DEFAULT_KEYSPACE, mergeCopies, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
-import { nextObject, replacement } from '../replica/next-object.ts';
 import { combineVerdicts, decidePut, isSettledByOnePeer, judgePut } from './put-rules.ts';
 import { isMajorityRead, mayVouch } from './read-rules.ts';
 

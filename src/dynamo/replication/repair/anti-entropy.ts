@@ -2,16 +2,22 @@
 // the differences. Members that are needed to rebuild lost slots (rebuild-state.ts) are compared
 // without waiting for the next period. Such slots are first fetched as tables
 // (transfer/slot-transfer.ts).
+//
+// A routine comparison across a link needs a turn if it finds a difference (link-turns.ts).
+// Without a turn, it is repeated in the next pass.
 
 import { messageOf } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import { ALL_SLOTS } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
+import { hasOtherDataCenters } from '../../protocol/cluster-view.ts';
 import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { SlotTransfer, type TransferOptions } from '../transfer/slot-transfer.ts';
 import type { Comparison } from './comparison.ts';
+import { isAcrossLink } from './link-copies.ts';
+import { LinkTurns, type Progress } from './link-turns.ts';
 
 /** The sync status between another member's replicas and this node's replicas. */
 export interface SyncState {
@@ -30,6 +36,8 @@ export interface AntiEntropyOptions extends TransferOptions {
   /** Milliseconds between two comparisons with all members. */
   readonly periodMs: number;
 }
+
+type TakeTurn = (keyspace: Keyspace) => Promise<boolean>;
 
 /** Interval between checks for a due comparison. */
 const CHECK_INTERVAL_MS = 1_000;
@@ -50,8 +58,9 @@ const HANDOVER_CONCURRENCY = 8;
 /** Each keyspace costs a handover two round trips even if it is empty, as most databases are. */
 const KEYSPACE_CONCURRENCY = 16;
 
-export class AntiEntropy {
+export class AntiEntropy implements Progress {
   readonly transfer: SlotTransfer;
+  readonly turns: LinkTurns;
   readonly #context: ReplicationContext;
   readonly #comparison: Comparison;
   /** Milliseconds between two comparisons with all members. */
@@ -67,12 +76,24 @@ export class AntiEntropy {
   /** Whether the next pass follows the running pass without a pause. */
   #isWoken = false;
   #wasPaused = false;
+  /** The members across a link whose routine comparisons are due, the earliest first. */
+  readonly #dueAcrossLink = new Set<MemberIndex>();
+  #hasTurn = false;
+  #wasTurnRefused = false;
+  #slotsCompared = 0;
+  #skipCount = 0;
 
   constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
     this.#context = context;
     this.#comparison = comparison;
     this.#periodMs = pace.periodMs;
     this.transfer = new SlotTransfer(context, pace);
+    this.turns = new LinkTurns(context, this);
+  }
+
+  countSteps(): number {
+    const { keysFetched, keysSent } = this.#comparison.counters;
+    return keysFetched + keysSent + this.#slotsCompared;
   }
 
   /**
@@ -136,6 +157,7 @@ export class AntiEntropy {
     this.#timer = undefined;
     const { clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
+    if (this.#hasSkippedEntries()) this.#dueMs = clock.monotonicMs();
     const delayMs = view.isMigrating ? MIGRATION_DELAY_PERIODS * this.#periodMs : 0;
     const isDue = clock.monotonicMs() >= this.#dueMs + delayMs;
     if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
@@ -146,7 +168,12 @@ export class AntiEntropy {
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
       if (member === view.self || !view.isAlive(member)) continue;
       const isHandover = comparison.handOver.needsMember(member);
-      if (!isDue && !isHandover && !rebuild.needsMember(member)) continue;
+      const isNeeded = isHandover || rebuild.needsMember(member);
+      if (!isNeeded && isAcrossLink(view, member)) {
+        if (isDue) this.#dueAcrossLink.add(member);
+        continue;
+      }
+      if (!isDue && !isNeeded && !this.turns.needsMember(member)) continue;
       wasIdle = false;
       // This node may have gained slots, and the comparison would fetch their keys one by one.
       await this.transfer.run();
@@ -155,29 +182,79 @@ export class AntiEntropy {
       while (running.length >= limit) await running.shift();
     }
     for (const comparing of running) await comparing;
+    if (this.#dueAcrossLink.size > 0 && (isDue || !view.isMigrating))
+      await this.#compareAcrossLink();
     this.#context.syncPoints.save();
     const isWorthwhile = wasIdle || this.#slotsRecovered > 0;
     this.#rebuildPauseMs = isWorthwhile ? REBUILD_PAUSE_MS : 2 * this.#rebuildPauseMs;
     if (!comparison.isClosed) this.#scheduleNextPass();
   }
 
-  async #tryToCompareWith(member: MemberIndex): Promise<void> {
+  /**
+   * Whether this node has skipped log entries since the last call, in a cluster with several data
+   * centers. There all replicas of a local quorum may have skipped them, so no read repairs them.
+   */
+  #hasSkippedEntries(): boolean {
+    const { replica, view } = this.#context;
+    const before = this.#skipCount;
+    this.#skipCount = replica.marks.skipCount;
+    return this.#skipCount > before && hasOtherDataCenters(view);
+  }
+
+  /** Runs the due comparisons until one of them gets no turn. */
+  async #compareAcrossLink(): Promise<void> {
+    const { view } = this.#context;
+    this.#wasTurnRefused = false;
+    for (const member of this.#dueAcrossLink) {
+      // A migration waits for the next pass.
+      if (this.#comparison.isClosed || this.#isWoken) return;
+      if (view.isAlive(member)) {
+        await this.transfer.run();
+        await this.#tryToCompareWith(member, (keyspace) => this.#takeTurn(member, keyspace));
+      }
+      if (this.#hasTurn) this.turns.release();
+      this.#hasTurn = false;
+      if (this.#wasTurnRefused) return;
+      this.#dueAcrossLink.delete(member);
+    }
+  }
+
+  /** One turn serves all keyspaces, because the next attempt would begin with the first again. */
+  async #takeTurn(member: MemberIndex, keyspace: Keyspace): Promise<boolean> {
+    if (this.#wasTurnRefused) return false;
+    if (this.#hasTurn) {
+      this.#wasTurnRefused = !(await this.turns.confirm());
+      return !this.#wasTurnRefused;
+    }
+    const { view } = this.#context;
+    const { slots } = this.#comparison.sharing.with(member, keyspace);
+    const replicas = Array.from({ length: view.memberCount }, (_, each) => each).filter((each) => {
+      return each !== view.self && view.heldBy(keyspace, each).intersection(slots).size > 0;
+    });
+    this.#hasTurn = await this.turns.take(this, { repaired: [view.self, member], replicas });
+    this.#wasTurnRefused = !this.#hasTurn;
+    return this.#hasTurn;
+  }
+
+  async #tryToCompareWith(member: MemberIndex, takeTurn?: TakeTurn): Promise<void> {
     try {
-      await this.#compareWith(member);
+      await this.#compareWith(member, takeTurn);
     } catch (error) {
       // The local disk failed. Client requests report the failure too, and the next pass retries.
       this.#context.log.warn('not compared', { member, why: messageOf(error) });
     }
+    this.turns.noteCompared(member);
   }
 
-  async #compareWith(member: MemberIndex): Promise<void> {
-    const { clock, view } = this.#context;
+  async #compareWith(member: MemberIndex, takeTurn?: TakeTurn): Promise<void> {
+    const { clock, hints, view } = this.#context;
     const { epoch } = view;
     const startedMs = clock.wallMs();
     const shared = this.#keyspacesFor(member);
     if (shared.length === 0) {
       // The two nodes may have shared slots before a migration.
       this.#states.delete(member);
+      hints.recordRepaired(view.nodeNumber(member), startedMs);
       return;
     }
     let slotsDiffering = 0;
@@ -189,16 +266,17 @@ export class AntiEntropy {
         isComplete = false;
         return;
       }
-      const differing = await this.#compareIn(keyspace, member);
+      const differing = await this.#compareIn(keyspace, member, takeTurn);
       // A keyspace that the peer does not know or cannot read must not stop the comparison of the
       // other keyspaces. A peer that does not have a numbered database has no data in it.
       if (differing !== undefined) slotsDiffering += differing;
-      else if (!isPlainDatabase(keyspace)) isComplete = false;
+      else if (!isPlainDatabase(keyspace) || (takeTurn && this.#wasTurnRefused)) isComplete = false;
     });
     if (!isComplete) return;
     const inSyncMs = slotsDiffering === 0 ? startedMs : (this.#states.get(member)?.inSyncMs ?? 0);
     const oldestSlotMs = this.#comparison.syncTimes.oldestMs(shared, member);
     this.#states.set(member, { inSyncMs, slotsDiffering, oldestSlotMs });
+    hints.recordRepaired(view.nodeNumber(member), oldestSlotMs);
   }
 
   /**
@@ -227,8 +305,16 @@ export class AntiEntropy {
   }
 
   /** Returns the number of slots that differed, or undefined if the comparison was incomplete. */
-  async #compareIn(keyspace: Keyspace, member: MemberIndex) {
-    const result = await this.#comparison.run({ member, keyspace, ...ALL_SLOTS });
+  async #compareIn(keyspace: Keyspace, member: MemberIndex, takeTurn?: TakeTurn) {
+    const result = await this.#comparison.run({
+      member,
+      keyspace,
+      ...ALL_SLOTS,
+      mayProceed: takeTurn && (() => takeTurn(keyspace)),
+      onSlots: ({ slots }) => {
+        this.#slotsCompared += slots;
+      },
+    });
     this.#slotsRecovered += result?.recovered ?? 0;
     return result?.isComplete ? result.differing : undefined;
   }

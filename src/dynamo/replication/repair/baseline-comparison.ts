@@ -15,17 +15,18 @@
 // equal on all replicas at some time after the start, or was exchanged afterwards, and because a
 // replica never forgets a write.
 
-import { sleep } from '../../../base/host/host.ts';
+import { logIfBug, sleep } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { mayHavePages } from '../../local-data/page-counts.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BaselineRequest, SlotKey } from '../../protocol/messages/purge-messages.ts';
+import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { mayHavePages } from '../replica/local-pages.ts';
 import type { DigestBaselines } from './digest-baselines.ts';
-import type { SlotRepair, SlotRepairOutcome } from './slot-repair.ts';
+import type { SlotRepairOutcome } from './object-exchange.ts';
+import type { SlotRepair } from './slot-repair.ts';
 
 export interface BaselineDependencies {
   readonly context: ReplicationContext;
@@ -107,12 +108,16 @@ export class BaselineComparison {
 
   async #mayHaveLargeSlot(differing: ReadonlyMap<Slot, Digests>): Promise<boolean> {
     if (differing.size > EXAMINED_SLOTS_MAX) return true;
-    const { budget, engine } = this.#dependencies.context;
+    const { budget, engine, log } = this.#dependencies.context;
     const keyspace = this.#keyspace.number;
     for (const slot of differing.keys()) {
       if (engine.countOf(keyspace, slot) > LARGE_SLOT_KEYS) return true;
       await budget.turn('repair');
-      if (await mayHavePages(engine, { keyspace, slot }).catch(() => false)) return true;
+      // The comparison of an unreadable slot meets the error again.
+      const hasPages = await mayHavePages(engine, { keyspace, slot }).catch((error) => {
+        logIfBug(log, 'search for pages failed', error);
+      });
+      if (hasPages) return true;
     }
     return false;
   }

@@ -10,11 +10,11 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import type { Engine } from '../../../parts/storage/engine.ts';
 import { openEngine } from '../../../parts/storage/open-engine.ts';
 import { corruption, diskFull } from '../../../parts/storage/storage-errors.ts';
+import { PacedWindow } from '../../admission/paced-window.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { PacedWindow } from '../load/paced-window.ts';
 import { BaselineComparison } from './baseline-comparison.ts';
 import type { ComparisonResult } from './comparison.ts';
 import { SlotRepair } from './slot-repair.ts';
@@ -59,7 +59,7 @@ class Pair {
     const value = Buffer.from(`${key} ${counter}`);
     const sibling = { dot, time: counter, expiresAt: 0, isTombstone: false, value };
     const object = encodeObject({ context: [dot], siblings: [sibling] });
-    await side.replica.merge(KEYSPACE, at, object);
+    await side.replica.merge(KEYSPACE, at, object, { source: 'other-nodes' });
   }
 
   /** Writes for one second: some keys to one side only, some to both sides. */
@@ -407,7 +407,8 @@ test('keys that only one side has purged do not make a repair read their slot', 
     const dot = { actor: actorOf(7, 1), counter: 1 };
     const sibling = { dot, time: 1, expiresAt: 1, isTombstone: false, value: Buffer.from('v') };
     const object = encodeObject({ context: [dot], siblings: [sibling] });
-    for (const { replica } of [pair.one, pair.two]) await replica.merge(KEYSPACE, at, object);
+    for (const { replica } of [pair.one, pair.two])
+      await replica.merge(KEYSPACE, at, object, { source: 'other-nodes' });
     await pair.compare();
     const { context, replica } = pair[name];
     await pair.world.settle(

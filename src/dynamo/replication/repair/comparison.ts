@@ -14,11 +14,11 @@
 
 import { assert } from '../../../base/assert.ts';
 import { sleep } from '../../../base/host/host.ts';
-import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../../base/ids.ts';
+import { ALL_SLOTS, type Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
+import { PacedWindow } from '../../admission/paced-window.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
 import {
   isLeaf,
   leafOf,
@@ -36,15 +36,21 @@ import type {
   RangesRequest,
   SyncPointsRequest,
 } from '../../protocol/messages/range-messages.ts';
-import { PacedWindow } from '../load/paced-window.ts';
-import type { ReplicationContext } from '../replica/context.ts';
+import { callPeer } from '../../protocol/peers.ts';
+import type { RebuiltSlots, ReplicationContext } from '../replica/context.ts';
 import { BaselineComparison } from './baseline-comparison.ts';
 import { DigestBaselines } from './digest-baselines.ts';
 import { Handover } from './handover.ts';
-import { IncrementalRepair, SLOTS_PER_REPAIR } from './incremental-repair.ts';
+import {
+  IncrementalRepair,
+  SLOTS_PER_LINK_REPAIR,
+  SLOTS_PER_REPAIR,
+} from './incremental-repair.ts';
 import { groupsOf, respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
+import { isAcrossLink } from './link-copies.ts';
+import type { ExchangeCounters, SlotRepairOutcome } from './object-exchange.ts';
 import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
-import { type ExchangeCounters, SlotRepair, type SlotRepairOutcome } from './slot-repair.ts';
+import { SlotRepair } from './slot-repair.ts';
 
 type ComparisonRequest =
   | CompareRequest
@@ -62,6 +68,11 @@ export interface ComparisonCounters extends ExchangeCounters {
 export interface ComparisonScope extends ComparedSlots {
   /** Reports progress: called whenever some slots are finished. */
   readonly onSlots?: (done: SlotsDone) => void;
+  /**
+   * Called if the roots of the trees differ, and again before slots are repaired. With false, the
+   * comparison ends without a result.
+   */
+  readonly mayProceed?: (() => Promise<boolean>) | undefined;
 }
 
 export interface SlotsDone {
@@ -103,8 +114,8 @@ const RECHECK_DELAY_MS = 500;
  */
 const SLOTS_PER_REQUEST_MAX = 1_024;
 /**
- * Number of such requests that are sent together if a migration waits for them. A round trip
- * between overloaded nodes takes a quarter of a second.
+ * Number of such requests that are sent together if a migration waits for them, or if they cross a
+ * link. A round trip between overloaded nodes takes a quarter of a second.
  */
 const AWAITED_REQUESTS_MAX = 4;
 
@@ -125,13 +136,6 @@ const IN_SYNC: ComparisonResult = {
  * it. The peer has no data in the database, so a rebuild must not wait for it.
  */
 const DATABASE_MISSING: ComparisonResult = { ...IN_SYNC, isComplete: false };
-
-/** Slots that this node is rebuilding, and in which it has all keys of the member. */
-export interface RebuiltSlots {
-  readonly member: MemberIndex;
-  readonly keyspace: KeyspaceNumber;
-  readonly slots: SlotSet;
-}
 
 export class Comparison {
   /** May copy further state of the slots. If it resolves with false, they are compared again. */
@@ -283,6 +287,7 @@ export class Comparison {
     const agreed = await this.#findInSyncDespiteWrites(compared, toRepair, first);
     if (agreed.size > 0) onSlots?.({ slots: agreed.size, keys: 0, bytes: 0 });
     const rest = toRepair.filter(([slot]) => !agreed.has(slot));
+    if (rest.length > 0 && compared.mayProceed && !(await compared.mayProceed())) return undefined;
     const result = await this.#repairAll(compared, rest, left);
     const ignored = new Set(second.keys()).difference(new Map(confirmed));
     return { ...result, unequal: result.unequal.union(ignored) };
@@ -339,7 +344,8 @@ export class Comparison {
     const unequal = new Set<Slot>();
     let differing = left.size;
     let isComplete = true;
-    for (const group of groupsOf(slots, SLOTS_PER_REPAIR)) {
+    const isFar = isAcrossLink(this.#context.view, compared.member);
+    for (const group of groupsOf(slots, isFar ? SLOTS_PER_LINK_REPAIR : SLOTS_PER_REPAIR)) {
       const outcomes = await this.#repairGroup(compared, group);
       for (const [slot] of group) {
         const exchanged = outcomes.get(slot);
@@ -401,7 +407,8 @@ export class Comparison {
       const request = { ...baseRequest, nodes: batch.map((node) => shared.digestsOf(node)) };
       return callPeer(peers, member, request, requestMs);
     };
-    const concurrency = this.#isAwaited(compared) ? AWAITED_REQUESTS_MAX : 1;
+    const isSlow = this.#isAwaited(compared) || isAcrossLink(view, member);
+    const concurrency = isSlow ? AWAITED_REQUESTS_MAX : 1;
     const all = new Map<Slot, string>();
     let treeNodes = nodes;
     for (let roundTrip = 0; roundTrip < ROUND_TRIPS_MAX && treeNodes.length > 0; roundTrip++) {
@@ -420,6 +427,8 @@ export class Comparison {
           below.push(...next);
         }
       }
+      const isAtRoot = treeNodes[0] === ROOT && below.length > 0;
+      if (isAtRoot && compared.mayProceed && !(await compared.mayProceed())) return undefined;
       treeNodes = below;
     }
     return treeNodes.length === 0 ? all : undefined;

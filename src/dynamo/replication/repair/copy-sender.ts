@@ -1,9 +1,9 @@
 // Sends copies to members that have missed them, for hint delivery and repair. The small copies of
 // one event-loop tick share a message and a sync, and the responses set the size of the window.
 
+import type { PacedWindow } from '../../admission/paced-window.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
-import type { PacedWindow } from '../load/paced-window.ts';
+import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
@@ -16,6 +16,10 @@ const LARGE_BYTES = 16 * 1024;
 
 export function isSlowCopy(object: Buffer, tookMs: number): boolean {
   return object.length > LARGE_BYTES && tookMs >= SLOW_MS;
+}
+
+export function isTooLarge(response: PeerResponse): boolean {
+  return response.kind === 'refused' && response.code === 'VALUE_TOO_LARGE';
 }
 
 export class CopySender {

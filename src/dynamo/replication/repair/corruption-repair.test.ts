@@ -3,13 +3,15 @@ import { test } from 'node:test';
 import { testContext } from '../../../../test/support/replication/test-context.ts';
 import { OWNER, put, TestServer } from '../../../../test/support/storage/test-engine.ts';
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../../base/ids.ts';
-import { loadPurgeState } from '../../../cluster/node/purge-state.ts';
 import { LOG_SLOT, LogStore } from '../../../log/leader/log/log-store.ts';
 import { EMPTY_LOG } from '../../../log/raft/log-state.ts';
 import { type Engine, type Entry, isCorruption } from '../../../parts/storage/engine.ts';
 import { openEngine } from '../../../parts/storage/open-engine.ts';
+import { PauseDetector } from '../../admission/pause-detector.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import { loadPurgeState } from '../replica/purge-state.ts';
+import { Replica } from '../replica/replica.ts';
 import type { PurgeMember } from '../tombstone-gc/purge-member.ts';
 import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';
 
@@ -78,7 +80,8 @@ test('startup detects unreadable term promises before the corruption is listed',
   for (const name of tables) server.machine.directory.flipBit(name, 30);
   const engine = await server.restart(SMALL);
   const context = testContext({ engine, view: { keyspaces: [], wallMs: () => 0 } });
-  const { logs, unreadable } = await server.settle(loadPurgeState(context));
+  const logs = new LogStore(engine);
+  const { unreadable } = await server.settle(loadPurgeState(context, logs));
   equal(engine.damagedSlots(PURGE_KEYSPACE).size, 0);
   equal(logs.logOf(GROUP).state.term, 0);
   deepEqual([...unreadable], [LOG_SLOT]);
@@ -89,7 +92,7 @@ test('a dropped slot loses its watermark, even if that is unreadable until a res
   const start = async () => {
     const engine = await server.restart(SMALL);
     const context = testContext({ engine, view: { keyspaces: [], wallMs: () => 0 } });
-    return { engine, ...(await server.settle(loadPurgeState(context))) };
+    return { engine, ...(await server.settle(loadPurgeState(context, new LogStore(engine)))) };
   };
   const first = await start();
   await server.settle(
@@ -121,21 +124,25 @@ test('a dropped slot loses its watermark, even if that is unreadable until a res
 });
 
 for (const [hasKey, how, isKept] of [
-  [false, 'drop', true],
-  [true, 'drop', false],
-  [false, 'giveUp', false],
+  [false, 'damage', true],
+  [true, 'damage', false],
+  [false, 'release', false],
 ] as const) {
   const slot = hasKey ? 'a slot with a key' : 'an empty slot';
   test(`${how}: ${slot} ${isKept ? 'keeps' : 'loses'} its watermark`, async () => {
     const server = new TestServer();
     const engine = await server.restart(SMALL);
     const base = testContext({ engine, view: { keyspaces: [], wallMs: () => 0 } });
-    const { dead, syncPoints, watermarks } = await server.settle(loadPurgeState(base));
+    const { dead, syncPoints, watermarks } = await server.settle(
+      loadPurgeState(base, new LogStore(engine)),
+    );
     const watermark = [{ actor: actorOf(1, 1), counter: 7 }];
     await server.settle(watermarks.raise(AT.keyspace, [{ ...AT, watermark }], 0));
     if (hasKey) engine.write([{ ...put('k', 'v'), ...AT, digest: { high: 1, low: 2 } }]);
     const expiring = { recount: () => {} };
-    const context = testContext({ dead, engine, expiring, syncPoints, watermarks });
+    const loaded = testContext({ dead, engine, expiring, rebuild: {}, syncPoints, watermarks });
+    const replica = new Replica(loaded, { engine, pauses: new PauseDetector(loaded.clock) });
+    const context = { ...loaded, replica };
     const purges = { leave: () => {} } as unknown as PurgeMember;
     dropSlots(context, purges, DEFAULT_KEYSPACE, [AT.slot], how);
     deepEqual(watermarks.watermarkOf(AT), isKept ? watermark : []);

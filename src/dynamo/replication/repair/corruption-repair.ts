@@ -47,9 +47,8 @@ import { isCorruption, type KnownDamage } from '../../../parts/storage/engine.ts
 import type { Change, Digest } from '../../../parts/storage/engine-key.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import { HINTS_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { HINTS_KEYSPACE } from '../replica/hint-store.ts';
 import {
   digestOfCopy,
   EMPTY_DIGEST,
@@ -146,7 +145,7 @@ export class CorruptionRepairer {
       await actor.renewed();
       const unneeded = this.#unneededSlots(keyspace);
       this.#recordLostRemovals(keyspace, unneeded);
-      dropSlots(this.#context, this.#purges, keyspace, unneeded);
+      dropSlots(this.#context, this.#purges, keyspace, unneeded, 'damage');
       this.#abandon(damage, keyspace, unneeded);
     }
     const unexamined = this.#corruptSlots(keyspace).filter((slot) => {
@@ -284,14 +283,11 @@ export class CorruptionRepairer {
     damage: KnownDamage,
     keyspace: Keyspace,
     slots: readonly Slot[],
-    changes?: readonly Change[],
+    corrections: readonly Change[] = [],
   ): void {
     if (slots.length === 0 || this.#isClosed) return;
-    const { engine, expiring, fieldExpirer } = this.#context;
-    engine.damage.abandon(damage, keyspace.number, slots, changes);
-    expiring.noteRepaired(keyspace.number, slots);
+    this.#context.replica.slots.abandon(keyspace.number, slots, { damage, corrections });
     for (const slot of slots) {
-      fieldExpirer.rescan({ keyspace: keyspace.number, slot });
       this.#incomplete.delete(nameOf(keyspace, slot));
       this.#toDrop.delete(nameOf(keyspace, slot));
     }
@@ -363,7 +359,7 @@ export class CorruptionRepairer {
   #dropToRebuild(keyspace: Keyspace, slots: readonly Slot[]): void {
     if (slots.length === 0 || this.#isClosed) return;
     this.#context.rebuild.begin(keyspace, slots);
-    dropSlots(this.#context, this.#purges, keyspace, slots);
+    dropSlots(this.#context, this.#purges, keyspace, slots, 'damage');
     this.counters.slotsDropped += slots.length;
   }
 
@@ -432,25 +428,23 @@ export class CorruptionRepairer {
  * these slots.
  */
 export function dropSlots(
-  { dead, engine, expiring, syncPoints, watermarks }: ReplicationContext,
+  { engine, replica, syncPoints, watermarks }: ReplicationContext,
   purges: OpenPurges,
   { number: keyspace }: Keyspace,
   slots: readonly Slot[],
-  how: 'drop' | 'giveUp' = 'drop',
+  source: 'damage' | 'release',
 ): void {
   for (const slot of slots) {
     purges.leave({ keyspace, slot });
     // Dropping an empty copy loses nothing, and the copy is not rebuilt. Keep its watermark, which
     // may be the only trace of a delete that this node acknowledged.
     const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY_DIGEST);
-    if (how === 'giveUp' || !isEmpty) watermarks.lower({ keyspace, slot });
-    dead.clear({ keyspace, slot });
+    if (source === 'release' || !isEmpty) watermarks.lower({ keyspace, slot });
   }
   if (slots.length === 0) return;
   const dropped = SlotSet.of(slots);
-  engine[how](...dropped.spans().map((span) => ({ keyspace, ...span })));
+  replica.slots.drop(keyspace, dropped, source);
   syncPoints.forget(keyspace, dropped);
-  expiring.recount(keyspace);
 }
 
 /** Resolves with false if the read finds further damage. */

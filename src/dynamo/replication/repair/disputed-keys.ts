@@ -7,10 +7,10 @@
 import type { Slot } from '../../../base/ids.ts';
 import { descends } from '../../causality/version-vector.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { KeyVersion } from '../../protocol/messages/messages.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { ALL_BUCKETS, nameOf } from './key-fingerprints.ts';
 import { compareRanges } from './key-ranges.ts';

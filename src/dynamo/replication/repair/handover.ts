@@ -25,9 +25,10 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Watermarks } from '../../protocol/messages/messages.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ComparedSlots } from './shared-slots.ts';
 

@@ -4,20 +4,22 @@
 // the delivery is delivered again.
 //
 // If the target has left the cluster or the slot has migrated, all current replicas receive the
-// copy.
+// copy. The hints for each other data center have their own passes (link-hints.ts), so a slow link
+// delays no other delivery.
 
 import { ByteReader } from '../../../base/bytes.ts';
 import { messageOf } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
+import { PacedWindow } from '../../admission/paced-window.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
-import { PacedWindow } from '../load/paced-window.ts';
+import { areLocal, byDataCenter, hasOtherDataCenters } from '../../protocol/cluster-view.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Hint } from '../replica/hint-store.ts';
-import { CopySender } from './copy-sender.ts';
+import { listOtherReplicas } from '../replica/hinted-copies.ts';
+import { CopySender, isTooLarge } from './copy-sender.ts';
+import { LinkHints } from './link-hints.ts';
 
 /** Interval between checks for targets that have come back. */
 const IDLE_INTERVAL_MS = 500;
@@ -30,7 +32,10 @@ export class HintDelivery {
   readonly #window = new PacedWindow();
   /** Targets that failed to respond in this pass. The next pass tries them again. */
   readonly #failedTargets = new Set<MemberIndex>();
+  /** The delivery to each other data center, by its name. */
+  readonly #links = new Map<string, LinkHints>();
   #timer: Timer | undefined;
+  #delivered = 0;
   #tooLarge = 0;
   /** Number of hints that were too large for their targets in the last complete pass. */
   #undeliverable = 0;
@@ -44,6 +49,7 @@ export class HintDelivery {
   /** Number of remaining hints, excluding hints whose copies are too large to send. */
   get deliverable(): number {
     let count = -this.#undeliverable;
+    for (const link of this.#links.values()) count -= link.undeliverable;
     for (const hints of this.#context.hints.pending.values()) count += hints.count;
     return Math.max(0, count);
   }
@@ -57,12 +63,14 @@ export class HintDelivery {
     this.#isClosed = true;
     this.#timer?.cancel();
     this.#window.close();
+    for (const link of this.#links.values()) link.close();
   }
 
   async #run(): Promise<void> {
     const { hints, log } = this.#context;
     try {
       if (hints.mayLoadMore) await hints.load();
+      for (const target of hints.pending.keys()) void this.#linkTo(target)?.run();
       if (this.#isAnyTargetBack()) await this.#runPass();
     } catch (error) {
       // Client requests report a failing disk as well. The next pass tries again.
@@ -73,24 +81,44 @@ export class HintDelivery {
 
   #isAnyTargetBack(): boolean {
     const targets = [...this.#context.hints.pending.keys()];
-    return targets.some((target) => this.#hasLeft(target) || this.#isBack(target));
+    return targets.some((target) => {
+      return this.#hasLeft(target) || (this.#linkTo(target)?.hasStrayHints ?? this.#isBack(target));
+    });
+  }
+
+  /** Returns the delivery to the target's data center, unless that is this node's data center. */
+  #linkTo(target: number): LinkHints | undefined {
+    const { view } = this.#context;
+    const member = view.memberNumbered(target);
+    if (member === undefined || areLocal(view, [member])) return undefined;
+    const dataCenter = view.dataCenterOf(member);
+    const link = this.#links.get(dataCenter) ?? new LinkHints(this.#context, dataCenter);
+    this.#links.set(dataCenter, link);
+    if (this.#isClosed) link.close();
+    return link;
   }
 
   async #runPass(): Promise<void> {
-    const { hints, log } = this.#context;
-    const before = hints.counters.delivered;
+    const { clock, hints, log, view } = this.#context;
+    // Repairs across a link wait for old hints (link-turns.ts), so their age is kept exact.
+    const startMs = hasOtherDataCenters(view) ? clock.wallMs() : undefined;
+    const emptied = new Set(hints.pending.keys().filter((each) => !this.#linkTo(each)));
+    this.#delivered = 0;
     this.#failedTargets.clear();
     this.#tooLarge = 0;
     for await (const hint of hints.all()) {
       if (this.#isClosed) return;
+      if (this.#linkTo(hint.target)?.isResponsibleFor(hint)) continue;
       const members = this.#recipients(hint);
-      if (!members.every((member) => this.#isReachable(member))) continue;
-      await this.#window.begin(() => this.#deliver(hint, members));
+      if (!members.every((member) => this.#isReachable(member))) emptied.delete(hint.target);
+      else await this.#window.begin(() => this.#deliver(hint, members));
     }
     await this.#window.drained();
     this.#undeliverable = this.#tooLarge;
-    const count = hints.counters.delivered - before;
-    if (count > 0) log.info('hints delivered', { count });
+    if (startMs !== undefined && this.#failedTargets.size === 0) {
+      for (const target of emptied) hints.recordOldest(target, startMs);
+    }
+    if (this.#delivered > 0) log.info('hints delivered', { count: this.#delivered });
     if (this.#tooLarge > 0) log.warn('hints too large for their target', { count: this.#tooLarge });
   }
 
@@ -133,51 +161,65 @@ export class HintDelivery {
     const { budget, hints, replica, view, log } = this.#context;
     const { at } = hint;
     await budget.turn('repair');
+    let isClaimed = true;
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
-      await replica.hinted.beginHintDelivery(hint);
+      // Under another topology, a pass for the target's data center may have taken the hint.
+      if (this.#linkTo(hint.target) === undefined) await replica.hinted.beginHintDelivery(hint);
+      else isClaimed = (await replica.hinted.claimHints(at, hint.target, [])).length > 0;
+      if (!isClaimed) return;
       // If this node is coordinating a write of the key, the delivery waits for its outcome.
       const object = await replica.tentative.settle(at, replica.read(keyspace, at));
       if (object === undefined) {
-        await replica.hinted.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
+        if (await replica.hinted.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined)) {
+          this.#delivered += 1;
+        }
         return;
       }
-      const sent = readVersion(new ByteReader(object)).context;
-      const contexts: VersionVector[] = [];
-      for (const member of members) {
-        const response = await this.#sender.send(member, at, object);
-        const isStored = response.kind === 'stored';
-        if (!isStored) {
-          if (isTooLarge(response)) this.#tooLarge += 1;
-          else this.#failedTargets.add(member);
-          return;
-        }
-        // The response to a batch lists only what the member knows beyond the copy that was sent.
-        contexts.push(mergeVectors(sent, response.context));
-      }
-      // This node is the only replica of the slot.
-      if (members.length === 0) contexts.push(sent);
-      await replica.hinted.removeDeliveredHint(hint, contexts, this.#otherReplicas(keyspace, hint));
+      const contexts = await this.#sendCopy(hint, object, members);
+      if (contexts === undefined) return;
+      const others = listOtherReplicas(view, hint);
+      if (await replica.hinted.removeDeliveredHint(hint, contexts, others)) this.#delivered += 1;
     } catch (error) {
       for (const member of members) this.#failedTargets.add(member);
       log.warn('hint not delivered', { slot: at.slot, why: messageOf(error) });
     } finally {
-      hints.endDelivery(hint);
+      if (isClaimed) hints.endDelivery(hint);
     }
   }
 
-  /**
-   * Returns the node numbers of the other replicas if this node is only a fallback. Returns
-   * undefined if this node is a replica, and so keeps its copy.
-   */
-  #otherReplicas(keyspace: Keyspace, { at, target }: Hint): readonly number[] | undefined {
+  /** Resolves with the contexts that the members have stored, or undefined if any has failed. */
+  async #sendCopy(
+    hint: Hint,
+    object: Buffer,
+    members: readonly MemberIndex[],
+  ): Promise<VersionVector[] | undefined> {
     const { view } = this.#context;
-    const holders = view.holders(keyspace, at.slot);
-    if (holders.includes(view.self)) return undefined;
-    return holders.map((each) => view.nodeNumber(each)).filter((number) => number !== target);
+    const sent = readVersion(new ByteReader(object)).context;
+    const contexts: VersionVector[] = [];
+    const [near = [], ...far] = byDataCenter(view, members);
+    for (const member of near) {
+      const response = await this.#sender.send(member, hint.at, object);
+      const isStored = response.kind === 'stored';
+      if (!isStored) {
+        if (isTooLarge(response)) this.#tooLarge += 1;
+        else this.#failedTargets.add(member);
+        return undefined;
+      }
+      // The response to a batch lists only what the member knows beyond the copy that was sent.
+      contexts.push(mergeVectors(sent, response.context));
+    }
+    for (const group of far) {
+      const link = this.#linkTo(view.nodeNumber(group[0] as MemberIndex));
+      const stored = await link?.deliverTo(group, hint);
+      if (stored === undefined) {
+        for (const member of group) this.#failedTargets.add(member);
+        return undefined;
+      }
+      contexts.push(...stored);
+    }
+    // This node is the only replica of the slot.
+    if (members.length === 0) contexts.push(sent);
+    return contexts;
   }
-}
-
-function isTooLarge(response: PeerResponse): boolean {
-  return response.kind === 'refused' && response.code === 'VALUE_TOO_LARGE';
 }

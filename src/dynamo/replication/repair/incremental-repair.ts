@@ -15,18 +15,21 @@
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { SyncPoint } from '../../protocol/messages/range-messages.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import { BaselineComparison, type BaselineDependencies } from './baseline-comparison.ts';
 import { findDisputedKeys } from './disputed-keys.ts';
 import { groupsOf } from './key-ranges.ts';
+import type { SlotRepairOutcome } from './object-exchange.ts';
 import { digestOfCopy, EMPTY_DIGEST, isSame } from './restorable-slot.ts';
-import { emptyOutcome, SLOTS_PER_MESSAGE, type SlotRepairOutcome } from './slot-repair.ts';
+import { countSlotsPerMessage, emptyOutcome } from './slot-repair.ts';
 
 /** Maximum number of slots for one call. Their digests are compared together. */
 export const SLOTS_PER_REPAIR = 256;
+/** The same across a link, where each call costs several long round trips. */
+export const SLOTS_PER_LINK_REPAIR = 1_024;
 
 /**
  * Number of messages in flight, because each group of slots waits for several responses. A
@@ -79,10 +82,14 @@ export class IncrementalRepair {
       if (outcome.isInSync || (needsAll && outcome.hasAll)) whole.push(slot);
       else outcome.hasAll = false;
     }
-    await fanOut(groupsOf(whole, SLOTS_PER_MESSAGE), GROUP_CONCURRENCY, async (group) => {
+    await fanOut(this.#groupsOf(whole, repaired.member), GROUP_CONCURRENCY, async (group) => {
       update(outcomes, group, await this.#repairWhole(repaired, group));
     });
     return outcomes;
+  }
+
+  #groupsOf(slots: readonly Slot[], member: MemberIndex): Slot[][] {
+    return groupsOf(slots, countSlotsPerMessage(this.#dependencies.context.view, member));
   }
 
   /** Omits the slots without a sync point. Returns undefined if the member does not respond. */
@@ -130,7 +137,7 @@ export class IncrementalRepair {
       unequalBytes += KEY_OVERHEAD_BYTES + key.length;
       if (unequalBytes <= UNEQUAL_BYTES_MAX) unequal.push({ slot, key: Buffer.from(key) });
     };
-    await fanOut(groupsOf(slots, SLOTS_PER_MESSAGE), GROUP_CONCURRENCY, async (group) => {
+    await fanOut(this.#groupsOf(slots, member), GROUP_CONCURRENCY, async (group) => {
       const changes = { since, onUnequal };
       update(
         outcomes,

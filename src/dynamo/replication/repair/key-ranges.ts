@@ -12,7 +12,6 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   ChangedRangesRequest,
@@ -23,6 +22,7 @@ import type {
   RangesRequest,
 } from '../../protocol/messages/range-messages.ts';
 import { hashOfPage, isPage } from '../../protocol/page-keys.ts';
+import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import {
   ALL_BUCKETS,

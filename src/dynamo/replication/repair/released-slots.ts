@@ -8,9 +8,9 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
+import { listUsedSlots } from '../../local-data/local-keys.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { listUsedSlots } from '../replica/local-keys.ts';
 import { dropSlots, type OpenPurges } from './corruption-repair.ts';
 
 /**
@@ -60,7 +60,7 @@ async function dropInKeyspace(
       const slots = free.slice(from, from + SLOTS_PER_TICK).filter((slot) => {
         return !written.has(slot) && !view.holders(keyspace, slot).includes(view.self);
       });
-      dropSlots(context, purges, keyspace, slots, 'giveUp');
+      dropSlots(context, purges, keyspace, slots, 'release');
       dropped += slots.length;
       await budget.turn('transfer');
     }

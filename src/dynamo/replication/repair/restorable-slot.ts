@@ -3,14 +3,14 @@
 
 import { ByteReader } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
-import type { Engine } from '../../../parts/storage/engine.ts';
 import type { Digest } from '../../../parts/storage/engine-key.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
+import type { NodeEngine } from '../../local-data/node-engine.ts';
+import { readableIn } from '../../local-data/readable-entries.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { readableIn } from '../replica/readable-entries.ts';
 import { ALL_BUCKETS, xor } from './key-fingerprints.ts';
 import { compareRanges, isUpTo } from './key-ranges.ts';
 
@@ -22,7 +22,7 @@ const CATCH_UP_PASSES_MAX = 16;
 const PUSH_CONCURRENCY = 64;
 
 /** The digest of everything written to this copy, whether it is still readable or not. */
-export function digestOfCopy(engine: Engine, { keyspace, slot }: SlotAt): Digest {
+export function digestOfCopy(engine: NodeEngine, { keyspace, slot }: SlotAt): Digest {
   const words = engine.digests(keyspace)?.words;
   if (words === undefined) return EMPTY_DIGEST;
   return { high: words[2 * slot] as number, low: words[2 * slot + 1] as number };

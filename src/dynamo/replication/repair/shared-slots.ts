@@ -12,7 +12,8 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { SlotSet } from '../../../base/slot-set.ts';
-import { CHANGES_SLOTS, type Engine } from '../../../parts/storage/engine.ts';
+import { CHANGES_SLOTS } from '../../../parts/storage/engine.ts';
+import type { NodeEngine } from '../../local-data/node-engine.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import {
@@ -54,7 +55,7 @@ export class SharedSlots {
   }
 
   /** Brings the inner nodes up to date with the engine. */
-  refresh(engine: Engine): void {
+  refresh(engine: NodeEngine): void {
     const table = engine.digests(this.#keyspace.number);
     if (table === undefined) return;
     this.#slotWords = table.words;

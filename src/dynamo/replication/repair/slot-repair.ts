@@ -1,31 +1,27 @@
 // Repairs slots between this node and another member. Keys that differ are found by comparing
-// fingerprints; then each side that is missing a write receives the object and merges it. In a
-// range of many keys, only the buckets that differ are examined. Merging never discards a write,
+// fingerprints; then each side that is missing a write receives the object (object-exchange.ts). In
+// a range of many keys, only the buckets that differ are examined. Merging never discards a write,
 // so both sides may repair at the same time, and clients may keep writing.
 //
 // The slots wait in a queue, each with the key up to which it has been compared. One message
 // carries the next range (key-ranges.ts) of as many slots as fit, and a slot with further keys
 // returns to the queue. With sync points, the ranges have only the keys that have changed since.
-//
-// Each missing copy is fetched with its own request, because a batch of reads does not wait for
-// tentative puts.
 
 import { ByteReader } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { isCorruption } from '../../../parts/storage/engine.ts';
-import { encodeObject, readVersion } from '../../causality/object-format.ts';
+import { PacedWindow } from '../../admission/paced-window.ts';
+import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
-import { descends } from '../../causality/version-vector.ts';
-import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
+import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { ComparedRange, KeyRange, SyncPoint } from '../../protocol/messages/range-messages.ts';
-import { PacedWindow } from '../load/paced-window.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { CopySender, isSlowCopy } from './copy-sender.ts';
 import {
   ALL_BUCKETS,
   bucketDigestsOf,
@@ -34,11 +30,17 @@ import {
   findDifferences,
   fingerprintsOf,
   KEYS_MAX,
-  type KeyDifference,
   keysInBuckets,
   nameOf,
 } from './key-fingerprints.ts';
 import { compareRanges, groupsOf, isUpTo, REQUESTER_PORTIONS, readRange } from './key-ranges.ts';
+import { isAcrossLink } from './link-copies.ts';
+import {
+  type ExchangeCounters,
+  ObjectExchange,
+  type Partner,
+  type SlotRepairOutcome,
+} from './object-exchange.ts';
 
 /** The part of a slot that is still to be compared: all keys after `after`. */
 interface Part {
@@ -61,10 +63,8 @@ export interface RecentChanges {
   readonly onUnequal: (at: SlotKey) => void;
 }
 
-interface Task {
+interface Task extends Partner {
   readonly changes: RecentChanges | undefined;
-  readonly member: MemberIndex;
-  readonly keyspace: Keyspace;
   readonly exchanged: Map<Slot, SlotRepairOutcome>;
   /** Slots that could not be compared completely. */
   readonly incomplete: Set<Slot>;
@@ -73,6 +73,12 @@ interface Task {
 
 /** Maximum number of slots compared in one message, if they have few keys. */
 export const SLOTS_PER_MESSAGE = 16;
+/** The same across a link, where each message costs a long round trip. */
+const SLOTS_PER_LINK_MESSAGE = 256;
+
+export function countSlotsPerMessage(view: ClusterView, member: MemberIndex): number {
+  return isAcrossLink(view, member) ? SLOTS_PER_LINK_MESSAGE : SLOTS_PER_MESSAGE;
+}
 
 /** Number of ranges whose buckets are compared concurrently. */
 const BUCKETS_CONCURRENCY = 4;
@@ -128,9 +134,18 @@ export class SlotRepair {
   ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
     const exchanged = new Map(slots.map((slot) => [slot, emptyOutcome()]));
     const queue = slots.map((slot) => ({ slot, after: undefined, failures: 0 }));
-    const task: Task = { changes, member, keyspace, exchanged, incomplete: new Set(), queue };
+    const isFar = isAcrossLink(this.#context.view, member);
+    const task: Task = {
+      changes,
+      member,
+      isFar,
+      keyspace,
+      exchanged,
+      incomplete: new Set(),
+      queue,
+    };
     while (task.queue.length > 0 && !this.#window.isClosed) await this.#compareNext(task);
-    await this.#window.drained();
+    await (isFar ? this.#exchange.linkWindow : this.#window).drained();
     for (const slot of task.incomplete) exchanged.delete(slot);
     return this.#window.isClosed ? new Map() : exchanged;
   }
@@ -156,7 +171,11 @@ export class SlotRepair {
         missingLocally: false,
         missingRemotely: true,
       };
-      await exchange.begin(member, keyspace, difference, exchanged.get(slot) as SlotRepairOutcome);
+      await exchange.begin(
+        { member, keyspace, isFar: false },
+        difference,
+        exchanged.get(slot) as SlotRepairOutcome,
+      );
     }
     await window.drained();
     return this.#window.isClosed ? new Map() : exchanged;
@@ -213,7 +232,8 @@ export class SlotRepair {
     const { changes, keyspace, queue, incomplete } = task;
     const read: Omit<SentRange, 'buckets'>[] = [];
     let keysRead = 0;
-    while (read.length < SLOTS_PER_MESSAGE && keysRead < KEYS_MAX) {
+    const slotsMax = countSlotsPerMessage(this.#context.view, task.member);
+    while (read.length < slotsMax && keysRead < KEYS_MAX) {
       const part = queue.shift();
       if (part === undefined) break;
       const { slot, after, failures } = part;
@@ -251,7 +271,7 @@ export class SlotRepair {
 
   async #repairRange(task: Task, sent: SentRange, compared: ComparedRange): Promise<void> {
     const { digestSeed, replica } = this.#context;
-    const { changes, member, keyspace } = task;
+    const { changes, keyspace } = task;
     const at: SlotAt = { keyspace: keyspace.number, slot: sent.slot };
     const unchanged = changes && (await unlessCorrupt(this.#readUnchanged(at, sent, compared)));
     if (changes !== undefined && unchanged === undefined) {
@@ -270,7 +290,8 @@ export class SlotRepair {
     if (unequal.length > 0) slot.hasUnequalKeys = true;
     for (const key of unequal) changes?.onUnequal({ slot: sent.slot, key });
     for (const difference of found) {
-      await this.#exchange.begin(member, keyspace, { ...difference, ...at }, slot);
+      if (task.isFar && this.#window.isClosed) return;
+      await this.#exchange.begin(task, { ...difference, ...at }, slot);
     }
     enqueueRest(task, sent.slot, compared.stoppedAt ?? sent.last);
   }
@@ -313,154 +334,4 @@ async function unlessCorrupt<T>(reading: Promise<T>): Promise<T | undefined> {
 
 export function emptyOutcome(): SlotRepairOutcome {
   return { keys: 0, bytes: 0, hasAll: true, isInSync: true, hasUnequalKeys: false };
-}
-
-export interface ExchangeCounters {
-  /** Number of objects sent because the peer was missing writes. */
-  keysSent: number;
-  /** Number of objects fetched because this node was missing writes. */
-  keysFetched: number;
-  /** Size of the objects fetched for slots that this node is rebuilding. */
-  bytesFilled: number;
-}
-
-/** Outcome of the repair of one slot. */
-export interface SlotRepairOutcome {
-  /** Number of keys that differed. */
-  keys: number;
-  /** Size of the objects sent and fetched. */
-  bytes: number;
-  /** Whether this node has every write that the peer had in the slot. */
-  hasAll: boolean;
-  /** Whether both sides have every write of the other. */
-  isInSync: boolean;
-  /** Whether the digests may differ although the slot is in sync; see Differences.unequal. */
-  hasUnequalKeys: boolean;
-}
-
-/**
- * Repairs one key between this node and another member: each side that is missing a write receives
- * the other side's object and merges it. A `PacedWindow` bounds the number of exchanges in flight.
- */
-class ObjectExchange {
-  readonly counters: ExchangeCounters = { keysSent: 0, keysFetched: 0, bytesFilled: 0 };
-  readonly #context: ReplicationContext;
-  readonly #window: PacedWindow;
-  readonly #sender: CopySender;
-
-  constructor(context: ReplicationContext, window: PacedWindow) {
-    this.#context = context;
-    this.#window = window;
-    this.#sender = new CopySender(context, window);
-  }
-
-  /**
-   * Resolves when the exchange has started. `slot` holds the outcome once the window is drained.
-   */
-  async begin(
-    member: MemberIndex,
-    keyspace: Keyspace,
-    difference: KeyDifference & SlotAt,
-    slot: SlotRepairOutcome,
-  ): Promise<void> {
-    slot.keys += 1;
-    if (difference.missingLocally) {
-      const { budget, rebuild } = this.#context;
-      // The keys that fill a slot count toward the rate limit of transfers, like its tables. The
-      // wait is outside of the window, which other repairs share.
-      if (rebuild.isRebuilding(difference)) await budget.whenPaid('transfer');
-      await this.#window.begin(() => this.#fetch(member, keyspace, difference, slot));
-    }
-    if (difference.missingRemotely) {
-      await this.#window.begin(() => this.#send(member, keyspace, difference, slot));
-    }
-  }
-
-  /**
-   * Fetches and merges the member's object. Never rejects, because the next comparison finds
-   * whatever failed here.
-   */
-  async #fetch(
-    member: MemberIndex,
-    keyspace: Keyspace,
-    { slot, key }: KeyAt,
-    exchanged: SlotRepairOutcome,
-  ): Promise<void> {
-    const at = { keyspace: keyspace.number, slot, key };
-    const object = this.#mayStore(keyspace, at, 1) ? await this.#read(member, at) : undefined;
-    if (object !== undefined && (await this.#merge(member, at, object))) {
-      exchanged.bytes += object.length;
-      return;
-    }
-    exchanged.hasAll = false;
-    exchanged.isInSync = false;
-  }
-
-  #mayStore(keyspace: Keyspace, at: KeyAt, bytes: number): boolean {
-    const { rebuild, transferRoom, view } = this.#context;
-    // A comparison can outlast a topology, for example if a migration is cancelled.
-    if (!view.holders(keyspace, at.slot).includes(view.self)) return false;
-    return !rebuild.isRebuilding(at) || transferRoom.admit(at, bytes);
-  }
-
-  async #read(member: MemberIndex, at: KeyAt): Promise<Buffer | undefined> {
-    const { budget, clock, peers, rebuild, requestMs } = this.#context;
-    const fromMs = clock.monotonicMs();
-    const response = await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
-    const object = response.kind === 'object' ? response.object : undefined;
-    this.#window.adapt(object !== undefined && !isSlowCopy(object, clock.monotonicMs() - fromMs));
-    if (object !== undefined && rebuild.isRebuilding(at)) {
-      budget.charge('transfer', object.length);
-      this.counters.bytesFilled += object.length;
-    }
-    return object;
-  }
-
-  async #merge(source: MemberIndex, at: KeyAt, object: Buffer): Promise<boolean> {
-    const { budget, replica, transferRoom, view } = this.#context;
-    const keyspace = view.keyspace(at.keyspace);
-    await budget.turn('repair');
-    if (!this.#mayStore(keyspace, at, object.length)) return false;
-    transferRoom.noteAdded(object.length);
-    try {
-      await replica.merge(keyspace, at, object, { source });
-      this.counters.keysFetched += 1;
-      return true;
-    } catch {
-      this.#window.adapt(false);
-      return false;
-    }
-  }
-
-  /**
-   * Sends the local object to the member. Never rejects, because the next comparison finds whatever
-   * failed here.
-   */
-  async #send(
-    member: MemberIndex,
-    keyspace: Keyspace,
-    difference: KeyDifference & SlotAt,
-    exchanged: SlotRepairOutcome,
-  ): Promise<void> {
-    const { budget, replica } = this.#context;
-    const { slot, key, missingLocally } = difference;
-    const at = { keyspace: keyspace.number, slot, key };
-    await budget.turn('repair');
-    try {
-      const copy = await replica.tentative.settle(at, replica.read(keyspace, at));
-      const sent = replica.objectOf(at, copy);
-      const object = encodeObject(sent);
-      const response = await this.#sender.send(member, at, object);
-      const isStored = response.kind === 'stored';
-      if (!isStored) exchanged.isInSync = false;
-      else this.counters.keysSent += 1;
-      exchanged.bytes += object.length;
-      // A key that the peer did not list may be absent because its tombstone was purged.
-      const isOutdated = isStored && !missingLocally && !descends(sent.context, response.context);
-      if (isOutdated) await this.#fetch(member, keyspace, at, exchanged);
-    } catch {
-      exchanged.isInSync = false;
-      this.#window.adapt(false);
-    }
-  }
 }

@@ -12,11 +12,11 @@ import type { Entry, KnownDamage, ScanRange } from '../../../parts/storage/engin
 import type { Digest, Growth, Removal } from '../../../parts/storage/engine-key.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
+import { deadFrom } from '../../causality/siblings.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
 import { END_OF_PAGES, isPage, pageKey } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { deadFrom } from '../replica/purge-watermarks.ts';
 import { xor } from './key-fingerprints.ts';
 import { isUpTo } from './key-ranges.ts';
 import { digestOfCopy, EMPTY_DIGEST, isSame, type RemoteCopy } from './restorable-slot.ts';

@@ -1,16 +1,16 @@
 // The dependencies that all replication components can use as soon as the storage engine is open.
 
 import type { Clock, Log, Random } from '../../../base/host/host.ts';
-import type { Engine } from '../../../parts/storage/engine.ts';
+import type { BackgroundBudget } from '../../admission/background-budget.ts';
+import type { NodeEngine } from '../../local-data/node-engine.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
-import type { BackgroundBudget } from '../load/background-budget.ts';
 
 /** Startup step 1: the clock, log, storage engine and cluster view. */
 export interface BaseContext {
   readonly clock: Clock;
   readonly log: Log;
   readonly random: Random;
-  readonly engine: Engine;
+  readonly engine: NodeEngine;
   readonly view: ClusterView;
   readonly budget: BackgroundBudget;
   /**

@@ -2,12 +2,13 @@
 // steps. Each interface lists what exists after one step, and no step depends on a later step.
 
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { SlotSet } from '../../../base/slot-set.ts';
+import type { Admission } from '../../admission/admission.ts';
+import type { SlotTraffic } from '../../admission/slot-traffic.ts';
+import type { WriteStalls } from '../../admission/write-stalls.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Peers } from '../../protocol/cluster-view.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
-import type { Admission } from '../load/admission.ts';
-import type { SlotTraffic } from '../load/slot-traffic.ts';
-import type { WriteStalls } from '../load/write-stalls.ts';
+import type { Peers } from '../../protocol/peers.ts';
 import type { PrimarySwitch } from './primary-switch.ts';
 import type { FirstContacts } from './recovery/first-contacts.ts';
 import type { TransferRoom } from './recovery/transfer-room.ts';
@@ -35,4 +36,11 @@ export interface PendingIntents {
    * Resolves when the candidate knows the pending slots, if there are any. Rejects with NO_ANSWER.
    */
   reportTo(candidate: MemberIndex, keyspace: KeyspaceNumber): Promise<void> | undefined;
+}
+
+/** Slots that this node is rebuilding, and in which it has all keys of the member. */
+export interface RebuiltSlots {
+  readonly member: MemberIndex;
+  readonly keyspace: KeyspaceNumber;
+  readonly slots: SlotSet;
 }

@@ -1,15 +1,10 @@
-// Writes a changed object to the storage engine. The local copy, its hints and the slot's dead-data
-// flag go into one batch, so that a power failure loses all of them or none. The counters of hints,
-// dead slots and expiring keys are updated only here.
+// Writes the copies of single keys to the storage engine, and tells the observers of each change
+// (copy-observers.ts). The local copy, its hints and the slot's flags go into one batch, so that a
+// power failure loses all of them or none.
 
-import { printable } from '../../../base/byte-text.ts';
-import type { Log } from '../../../base/host/host.ts';
-import {
-  type CollectionId,
-  idUnlessFieldsExpire,
-  NO_PAGES,
-} from '../../../parts/datatypes/envelope.ts';
+import { KvorumError } from '../../../base/errors.ts';
 import type { KeySpan, Written } from '../../../parts/storage/engine.ts';
+import { ChangeView, type Engine, VALUE } from '../../../parts/storage/engine.ts';
 import type {
   Change,
   Excerpt,
@@ -19,79 +14,78 @@ import type {
   SpaceUse,
 } from '../../../parts/storage/engine-key.ts';
 import { compareDots } from '../../causality/dot.ts';
-import type { HybridTime } from '../../causality/hybrid-clock.ts';
-import { hasCollection } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
-import { ACTORS_WARNING_THRESHOLD } from '../../causality/pruning.ts';
-import { EMPTY_OBJECT, unhiddenSiblings } from '../../causality/siblings.ts';
+import { deadFrom, EMPTY_OBJECT, unhiddenSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { cutOf } from '../../causality/version-vector.ts';
-import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import { digestChange, digestOf } from '../../protocol/key-digest.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
-import { anchoredIdAt, isPage } from '../../protocol/page-keys.ts';
+import { isCoveredByWatermark } from '../../objects/watermark-rules.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { DigestSum, digestChange, digestOf } from '../../protocol/key-digest.ts';
+import { isPage, isPageSpan } from '../../protocol/page-keys.ts';
+import type { ChangeSource } from '../register/change-source.ts';
+import type { CopyObservers } from './copy-observers.ts';
 import { type Hint, hintPut, hintRemoval, type NeededHint } from './hint-store.ts';
-import { deadFrom, isCoveredByWatermark } from './purge-watermarks.ts';
+import type { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
 const NO_CHANGES: readonly Change[] = [];
 export const NO_HINTS: readonly NeededHint[] = [];
 
-/**
- * Is notified of each change to a local copy after the engine has accepted it
- * (eviction/size-limits.ts).
- */
-export interface SizeListener {
-  noteObject(at: KeyAt, before: StoredObject, after: StoredObject): void;
-  /**
-   * Reports a fast-path write. Only the numeric fields of `before` are valid, because its bytes may
-   * have been overwritten.
-   */
-  recordFastPathWrite(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void;
+interface WriterParts {
+  readonly engine: Engine;
+  readonly observers: CopyObservers;
+  readonly clock: ReplicaClock;
 }
 
-/** Is notified of the changes that may leave pages unused (maintenance/sweeper.ts). */
-export interface PageListener {
-  /** Reports a change of a key that was or has become a collection; see needsDecoded(). */
-  noteHead(at: KeyAt, before: StoredObject, after: StoredObject): void;
-  /** Reports a written page. `anchorOf` is the id of its collection if the page is an anchor. */
-  notePage(at: SlotAt, anchorOf: CollectionId | undefined): void;
+export interface PutOptions {
+  readonly source: ChangeSource;
+  readonly hints?: readonly NeededHint[];
+}
+
+/** A change on the fast path. The caller may reuse it after the call. */
+export interface EncodedChange {
+  /** Undefined if the key was absent. */
+  before: PlainObject | undefined;
+  after: PlainObject;
+  source: ChangeSource;
+  /** Where the engine has the key and the encoded object already. */
+  excerpt: Excerpt | undefined;
+  /** Is set if the engine delays the write, and must be awaited beside its sequence number. */
+  durable: Promise<void> | undefined;
 }
 
 export class CopyWriter {
-  pages: PageListener | undefined;
-  /** The listener that enforces size limits. Undefined while no keyspace has a size limit. */
-  sizes: SizeListener | undefined;
   readonly #context: ReplicaContext;
+  readonly #engine: Engine;
+  readonly #observers: CopyObservers;
+  readonly #clock: ReplicaClock;
+  readonly #digest = new DigestSum();
+  readonly #view = new ChangeView();
 
-  constructor(context: ReplicaContext) {
+  constructor(context: ReplicaContext, { clock, engine, observers }: WriterParts) {
     this.#context = context;
+    this.#engine = engine;
+    this.#observers = observers;
+    this.#clock = clock;
   }
 
   /**
    * Writes the new object. If it has no siblings and the purge watermark covers its context, the
    * key is erased instead, because its absence means the same.
    */
-  put(
-    at: KeyAt,
-    step: ObjectChange,
-    time: HybridTime,
-    neededHints: readonly NeededHint[],
-  ): Written {
-    const { watermarks, digestSeed, expiring } = this.#context;
+  put(at: KeyAt, step: ObjectChange, { hints = NO_HINTS, source }: PutOptions): Written {
+    const { dead, digestSeed, watermarks } = this.#context;
     const { before, after } = step;
-    if (
+    const isErased =
       after.siblings.length === 0 &&
-      isCoveredByWatermark(after.context, watermarks.watermarkOf(at))
-    ) {
-      const removed = this.#write([removalOf(digestSeed, at, before)], time, neededHints);
-      expiring.note(at, before, EMPTY_OBJECT);
-      this.#notify(at, before, EMPTY_OBJECT);
+      isCoveredByWatermark(after.context, watermarks.watermarkOf(at));
+    if (isErased) {
+      const removed = this.#write([removalOf(digestSeed, at, before)], hints);
+      this.#observers.noteObject(at, { before, after: EMPTY_OBJECT }, source);
       return removed;
     }
-    const use = this.#context.dead.isPast(deadFrom(after)) ? 'upkeep' : spaceUseOf(step);
-    const written = this.#write(this.#changesOf(at, step), time, neededHints, use);
-    this.#note(at, step);
+    const use = dead.isPast(deadFrom(after)) ? 'upkeep' : spaceUseOf(step);
+    const written = this.#write(this.#changesOf(at, step), hints, use);
+    this.#observers.noteObject(at, step, source);
     return written;
   }
 
@@ -104,85 +98,101 @@ export class CopyWriter {
     return neverDies ? puts : [...puts, ...dead.missingFlag(at)];
   }
 
-  #note(at: KeyAt, { before, after }: ObjectChange): void {
-    const { dead, expiring } = this.#context;
-    const deadFromMs = deadFrom(after);
-    if (deadFromMs !== Number.POSITIVE_INFINITY) dead.note(at, deadFromMs);
-    expiring.note(at, before, after);
-    this.#notify(at, before, after);
-  }
-
-  #notify(at: KeyAt, before: StoredObject, after: StoredObject): void {
-    this.#context.liveIndex.noteWrite(at, deadFrom(after));
-    if (isPage(at)) {
-      if (after.siblings.length > 0) this.pages?.notePage(at, anchoredIdAt(at.key, 0));
-      return;
-    }
-    this.sizes?.noteObject(at, before, after);
-    if (!hasCollection(before) && !hasCollection(after)) return;
-    this.pages?.noteHead(at, before, after);
-    this.#context.fieldExpirer.noteHead(at, before, after);
+  /**
+   * Like put(), without allocating an object. Returns the sequence number of the write, or 0 if
+   * nothing has changed, because the change needs put().
+   */
+  putEncoded(key: KeySpan, change: EncodedChange): number {
+    const { after, before } = change;
+    const { expiresAt, isTombstone } = after;
+    // The flag of a slot is written with its first dead or expiring object.
+    if ((isTombstone || expiresAt !== 0) && this.#context.dead.missingFlag(key).length > 0)
+      return 0;
+    if (this.#observers.needsDecoded(before, after)) return 0;
+    const view = this.#view;
+    view.kind = VALUE;
+    view.setExcerpt(change.excerpt);
+    const wasLive = before !== undefined && !before.isTombstone;
+    view.growth = isPageSpan(key) ? 0 : ((Number(!isTombstone) - Number(wasLive)) as Growth);
+    view.key.keyspace = key.keyspace;
+    view.key.slot = key.slot;
+    view.key.pointAt(key.bytes, key.from, key.length);
+    view.value.pointAt(after.bytes, after.from, after.length);
+    const digest = this.#digest;
+    digest.begin(this.#context.digestSeed, key.keyspace, key);
+    if (before !== undefined) digest.add(before.bytes, before.from);
+    digest.add(after.bytes, after.from);
+    view.digestHigh = digest.high;
+    view.digestLow = digest.low;
+    const sequence = this.#engine.put(view, this.#clock.time) || this.#writeView(view, change);
+    if (sequence > 0) this.#observers.noteEncoded(key, change);
+    return sequence;
   }
 
   /**
-   * Whether a listener needs the decoded objects of a change. Most writes of a collection keep its
-   * pages, and so concern neither the sweeper nor the expiry of fields.
+   * Writes a change for which the engine must seal a memtable or delay the acknowledgement, as it
+   * must for many of the large values. Returns 0 if the engine rejects the change.
    */
-  needsDecoded(before: PlainObject | undefined, after: PlainObject): boolean {
-    if (!before?.isCollection && !after.isCollection) return false;
-    const oldId = idOfCopy(before);
-    const newId = idOfCopy(after);
-    if (oldId === undefined || newId === undefined || this.sizes !== undefined) return true;
-    const abandonsPages = oldId !== NO_PAGES && oldId !== newId;
-    const hasExpiringPages = newId !== NO_PAGES && after.expiresAt !== 0;
-    return abandonsPages || hasExpiringPages;
+  #writeView(view: ChangeView, change: EncodedChange): number {
+    if (this.#engine.isStalled) return 0;
+    const { growth, key, value } = view;
+    const { excerpt } = change;
+    const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
+    const digest = { high: view.digestHigh, low: view.digestLow };
+    const put = { kind: 'put', ...at, value: value.view(), growth, digest, excerpt } as const;
+    try {
+      const { durable, sequence } = this.#engine.write([put], this.#clock.time);
+      const { durability } = this.#context.view.keyspace(at.keyspace);
+      if (durability !== 'interval') change.durable = durable;
+      return sequence;
+    } catch (error) {
+      // Replica stalls the write, uses the disk reserve, or reports the error.
+      if (error instanceof KvorumError) return 0;
+      throw error;
+    }
   }
 
   /** Writes only hints, for a copy that is already stored. */
-  putHints(time: HybridTime, neededHints: readonly NeededHint[]): Written {
-    return this.#write(NO_CHANGES, time, neededHints);
+  putHints(hints: readonly NeededHint[]): Written {
+    return this.#write(NO_CHANGES, hints);
   }
 
-  /** Erases the stored copy `object`. */
-  remove(at: KeyAt, object: StoredObject, time: HybridTime): Written {
-    const removal = removalOf(this.#context.digestSeed, at, object);
-    const written = this.#write([removal], time, NO_HINTS, 'drop');
-    this.#context.expiring.note(at, object, EMPTY_OBJECT);
-    this.#notify(at, object, EMPTY_OBJECT);
-    return written;
+  /** Erases the stored copy `object`, which has no live value. */
+  erase(at: KeyAt, object: StoredObject): void {
+    this.#write([removalOf(this.#context.digestSeed, at, object)], NO_HINTS, 'drop');
+    this.#observers.notePurged(at, object);
+  }
+
+  /** Writes the state of a key again, which gives it a new sequence number and changes no read. */
+  rewrite(at: KeyAt, value: Buffer | undefined): void {
+    if (value === undefined) this.#engine.write([{ ...at, kind: 'removal', growth: 0 }]);
+    else this.#engine.write([{ ...at, kind: 'put', value: Buffer.from(value), growth: 0 }]);
   }
 
   /**
    * Removes a hint. Also removes the local copy `object`, which the caller passes if no other node
    * needs it.
    */
-  removeHint(hint: Hint, object: StoredObject | undefined, time: HybridTime): void {
+  removeHint(hint: Hint, object: StoredObject | undefined): void {
     const removed = object && [removalOf(this.#context.digestSeed, hint.at, object)];
-    this.#write([hintRemoval(hint), ...(removed ?? NO_CHANGES)], time, NO_HINTS);
+    this.#write([hintRemoval(hint), ...(removed ?? NO_CHANGES)], NO_HINTS);
     this.#context.hints.recordDelivered(hint);
-    if (object !== undefined) this.#context.expiring.note(hint.at, object, EMPTY_OBJECT);
+    if (object !== undefined) this.#observers.noteHandedOff(hint.at, object);
   }
 
   #write(
     changes: readonly Change[],
-    time: HybridTime,
     neededHints: readonly NeededHint[],
     use: SpaceUse = 'upkeep',
   ): Written {
-    const { engine, hints } = this.#context;
-    if (neededHints.length === 0) return engine.write(changes, time, use);
+    const { time } = this.#clock;
+    if (neededHints.length === 0) return this.#engine.write(changes, time, use);
     const missing = neededHints.filter(isUnwritten);
     const hintPuts = missing.map(({ hint }) => hintPut(hint));
-    const written = engine.write([...changes, ...hintPuts], time, use);
-    for (const { hint } of missing) hints.recordStored(hint);
+    const written = this.#engine.write([...changes, ...hintPuts], time, use);
+    for (const { hint } of missing) this.#context.hints.recordStored(hint);
     return written;
   }
-}
-
-/** Returns undefined for a hash with expiring fields, and for a head that has lost its bytes. */
-function idOfCopy(copy: PlainObject | undefined): CollectionId | undefined {
-  if (!copy?.isCollection) return NO_PAGES;
-  return copy.valueLength === 0 ? undefined : idUnlessFieldsExpire(copy.bytes, copy.valueFrom);
 }
 
 /** Whether the hint still has to be written. */
@@ -254,59 +264,4 @@ function isIn({ siblings }: StoredObject, { dot }: Sibling): boolean {
 function liveCount(object: StoredObject): 0 | 1 {
   for (const sibling of unhiddenSiblings(object)) if (!sibling.isTombstone) return 1;
   return 0;
-}
-
-/** Counts how often objects on this node exceeded each limit. */
-export interface ObjectCounters {
-  manySiblings: number;
-  longContexts: number;
-  contextsCut: number;
-  /** Number of contexts that were shortened after all primaries had confirmed them. */
-  contextsClosed: number;
-}
-
-const KEY_CHARACTERS_MAX = 100;
-
-/**
- * Logs and counts objects that grow too large, once each time a limit is crossed. It watches for
- * many siblings (no client merges them), long contexts (coordinators crash while a primary is down)
- * and contexts that had to be truncated.
- */
-export class ObjectSizeMonitor {
-  readonly counters: ObjectCounters = {
-    manySiblings: 0,
-    longContexts: 0,
-    contextsCut: 0,
-    contextsClosed: 0,
-  };
-  readonly #log: Log;
-
-  constructor(log: Log) {
-    this.#log = log;
-  }
-
-  note(keyspace: Keyspace, at: KeyAt, before: StoredObject, after: StoredObject): void {
-    const { siblingsWarned } = keyspace.limits;
-    const { siblings, context } = after;
-    if (siblings.length > siblingsWarned && before.siblings.length <= siblingsWarned) {
-      this.counters.manySiblings += 1;
-      const fields = { ...nameOf(keyspace, at), siblings: siblings.length };
-      this.#log.warn('many siblings', { ...fields, max: keyspace.limits.siblingsMax });
-    }
-    if (context.length <= ACTORS_WARNING_THRESHOLD) return;
-    if (before.context.length <= ACTORS_WARNING_THRESHOLD) {
-      this.counters.longContexts += 1;
-      this.#log.warn('long context', { ...nameOf(keyspace, at), actors: context.length });
-    }
-    if (cutOf(context) > cutOf(before.context)) {
-      this.counters.contextsCut += 1;
-      const what = 'context cut: what was replaced may come back as a sibling';
-      this.#log.error(what, { ...nameOf(keyspace, at), actors: context.length });
-    }
-  }
-}
-
-function nameOf(keyspace: Keyspace, { slot, key }: KeyAt) {
-  const text = printable(key).slice(0, KEY_CHARACTERS_MAX);
-  return { keyspace: keyspace.name, slot, key: text };
 }

@@ -2,12 +2,11 @@
 // encoded bytes and without allocating an object per key. It handles the common cases: copies with
 // one sibling, and absent keys. A write to any other in-memory copy is decoded and applied by
 // Replica, but is still part of its batch. The log applies its entries through merge(), which also
-// accepts the heads of collections.
+// accepts the heads of collections. Replica.createFastPath() gives each user its own instance.
 
 import { ByteSpan, ByteWriter } from '../../../base/bytes.ts';
-import { KvorumError } from '../../../base/errors.ts';
-import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../../parts/storage/engine.ts';
-import type { Excerpt, Growth, Stored } from '../../../parts/storage/engine-key.ts';
+import { type KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
+import type { Excerpt, Stored } from '../../../parts/storage/engine-key.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
@@ -20,16 +19,20 @@ import {
 } from '../../causality/plain-object.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
 import { rankOf } from '../../causality/rank.ts';
-import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { writeVector } from '../../causality/vector-format.ts';
-import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { DigestSum } from '../../protocol/key-digest.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BatchItems } from '../../protocol/messages/batch-items.ts';
-import { isPageSpan } from '../../protocol/page-keys.ts';
-import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
-import type { Replica } from './replica.ts';
+import type { Change, FastPathValue, FoundCopy, IssuedWrite } from '../../protocol/request.ts';
+import type { Issuer } from '../../protocol/write-guard.ts';
+import type { ChangeSource } from '../register/change-source.ts';
+import type { CopyWriter, EncodedChange } from './copy-writer.ts';
+import type { KeyMarks } from './key-marks.ts';
+import type { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
+import type { StaleWriteGuard } from './stale-write-guard.ts';
+import type { LocallyAppliedWrite } from './write-builder.ts';
 
 const NO_BYTES = Buffer.alloc(0);
 
@@ -40,6 +43,21 @@ interface PutTarget {
   readonly keyspace: Keyspace;
   /** See isExclusivePut() in register/put-rules.ts. */
   readonly isExclusive: boolean;
+}
+
+export interface ImmediatePut extends Pick<IssuedWrite, 'change' | 'issuer'> {
+  readonly isExclusive: boolean;
+  readonly stored: Stored | undefined;
+}
+
+/** The parts of Replica that the fast path uses. */
+interface Replica {
+  readonly guard: StaleWriteGuard;
+  readonly hybridClock: ReplicaClock;
+  readonly marks: KeyMarks;
+  isFree(key: KeySpan): boolean;
+  isAwaitingLog(key: KeySpan): boolean;
+  tryPut(keyspace: Keyspace, at: KeyAt, put: ImmediatePut): LocallyAppliedWrite | undefined;
 }
 
 export class FastPathCopies implements FoundCopy {
@@ -54,20 +72,21 @@ export class FastPathCopies implements FoundCopy {
    * Whether the context written by the last put() has several incarnations of a node (pruning.ts).
    */
   hasEarlierIncarnations = false;
-  /**
-   * A promise that the last put() or merge() must await in addition to its sequence number, because
-   * the engine may delay writes.
-   */
-  durable: Promise<void> | undefined;
   /** Sequence number of the copy found by the last peek(); 0 if there is none. */
   sequence = 0;
   readonly #context: ReplicaContext;
   readonly #replica: Replica;
-  readonly #digest = new DigestSum();
+  readonly #writer: CopyWriter;
   readonly #found = new StoredSpan();
   readonly #incoming = new PlainObject();
   readonly #watermark = new PlainObject();
-  readonly #change = new ChangeView();
+  readonly #change: EncodedChange = {
+    before: undefined,
+    after: this.#incoming,
+    source: 'put',
+    excerpt: undefined,
+    durable: undefined,
+  };
   /** Whether the last peek() needed the disk. */
   isOnDisk = false;
   /** The object of the most recent put, including its dot and its time. */
@@ -82,9 +101,18 @@ export class FastPathCopies implements FoundCopy {
     valueLength: 0,
   };
 
-  constructor(context: ReplicaContext, replica: Replica) {
+  constructor(context: ReplicaContext, replica: Replica, writer: CopyWriter) {
     this.#context = context;
     this.#replica = replica;
+    this.#writer = writer;
+  }
+
+  /**
+   * A promise that the last put() or merge() must await in addition to its sequence number, because
+   * the engine may delay writes.
+   */
+  get durable(): Promise<void> | undefined {
+    return this.#change.durable;
   }
 
   /**
@@ -157,17 +185,20 @@ export class FastPathCopies implements FoundCopy {
   /**
    * Writes a value that replaces all known siblings of the key, and appends the new object to
    * `items`. Returns the sequence number of the write. With nothing changed, it returns ON_DISK if
-   * the key must be loaded first, or 0 if Replica.write() must handle it.
+   * the key must be loaded first, or 0 if Replica.write() must handle it. The caller keeps the put
+   * tentative (tentative-puts.ts).
    */
   put(
     { isExclusive, keyspace }: PutTarget,
     key: KeySpan,
     value: FastPathValue,
     items: BatchItems,
+    issuer: Issuer,
   ): number {
-    const { actor } = this.#context;
-    if (actor.isStale || !this.#replica.isFree(key) || this.#replica.isAwaitingLog(key)) return 0;
-    this.durable = undefined;
+    const replica = this.#replica;
+    if (this.#context.actor.isStale || replica.guard.judgeBlind(issuer) !== 'run') return 0;
+    if (!replica.isFree(key) || replica.isAwaitingLog(key)) return 0;
+    this.#change.durable = undefined;
     this.hasEarlierIncarnations = false;
     const put = this.written;
     put.expiresAt = value.expiresAt;
@@ -176,7 +207,7 @@ export class FastPathCopies implements FoundCopy {
     put.valueFrom = value.from;
     put.valueLength = value.length;
     const sequence = this.#putEncoded(keyspace, key, items);
-    return sequence !== 0 ? sequence : this.#writeDecoded(keyspace, key, items);
+    return sequence !== 0 ? sequence : this.#writeDecoded(keyspace, key, items, issuer);
   }
 
   #putEncoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
@@ -195,7 +226,7 @@ export class FastPathCopies implements FoundCopy {
     actor.nextCounter();
     const after = this.#incoming;
     after.read(items.buffer, at, end - at);
-    const sequence = this.#store(key, before, after);
+    const sequence = this.#store(key, before, 'put', undefined);
     if (sequence === 0) return 0;
     items.end(at, end);
     put.time = after.time;
@@ -207,7 +238,7 @@ export class FastPathCopies implements FoundCopy {
    * The general form of #putEncoded(). It handles counters, siblings, and contexts with several
    * incarnations of a node.
    */
-  #writeDecoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
+  #writeDecoded(keyspace: Keyspace, key: KeySpan, items: BatchItems, issuer: Issuer): number {
     const { engine } = this.#context;
     const found = this.#found;
     const peeked = engine.peek(key, found);
@@ -221,8 +252,8 @@ export class FastPathCopies implements FoundCopy {
     const value = put.value.subarray(put.valueFrom, put.valueFrom + put.valueLength);
     const change: Change = { kind: 'put', value, expiresAt: put.expiresAt };
     const { isExclusive = false } = put;
-    const applied = this.#replica.tryWrite(keyspace, at, { change, isExclusive, stored });
-    if (applied?.kind !== 'minted') return 0;
+    const applied = this.#replica.tryPut(keyspace, at, { change, isExclusive, issuer, stored });
+    if (applied === undefined) return 0;
     const { context, dot, durable, object } = applied;
     const start = items.begin(key, object.length);
     items.end(start, start + object.copy(items.buffer, start));
@@ -232,7 +263,7 @@ export class FastPathCopies implements FoundCopy {
     const encodedContext = new ByteWriter(64);
     writeVector(encodedContext, context);
     this.context.pointAt(encodedContext.view());
-    this.durable = durable;
+    this.#change.durable = durable;
     this.hasEarlierIncarnations = hasEarlierIncarnations(context);
     return engine.lastSequence();
   }
@@ -243,10 +274,12 @@ export class FastPathCopies implements FoundCopy {
    * be loaded first, or 0 if Replica.merge() must handle it. `excerpt` says where the engine has
    * the key and the object already.
    */
-  merge(key: KeySpan, object: ByteSpan, excerpt?: Excerpt): number {
+  merge(key: KeySpan, object: ByteSpan, source: ChangeSource, excerpt?: Excerpt): number {
     const replica = this.#replica;
     const incoming = this.#incoming;
-    this.durable = undefined;
+    this.#change.durable = undefined;
+    // A put that follows a logged write needs a verdict, and only the log clears the mark.
+    if (source !== 'log' && replica.marks.isMarked(key)) return 0;
     if (!incoming.readAnyType(object.bytes, object.from, object.length)) return 0;
     if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
@@ -255,9 +288,8 @@ export class FastPathCopies implements FoundCopy {
     // A repeated merge must need no room, or an entry larger than the memtables would never apply.
     if (before === this.copy && haveSameVersion(before, incoming)) return 0;
     if (before?.isCollection && this.isValueOmitted) return 0;
-    if (replica.observers.needsDecoded(before, incoming)) return 0;
     replica.hybridClock.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
-    return this.#store(key, before, incoming, excerpt);
+    return this.#store(key, before, source, excerpt);
   }
 
   /**
@@ -273,98 +305,20 @@ export class FastPathCopies implements FoundCopy {
     return this.#watermark.readAbsent(absent.context) ? this.#watermark : null;
   }
 
-  /**
-   * Writes `after` to the engine and returns its sequence number, or 0 if the fast path cannot
-   * write it. `known` is the result of #plainCopyOf().
-   */
+  /** `known` is the result of #plainCopyOf(), and the new object is `#incoming`. */
   #store(
     key: KeySpan,
     known: PlainObject | undefined,
-    after: PlainObject,
-    excerpt?: Excerpt,
+    source: ChangeSource,
+    excerpt: Excerpt | undefined,
   ): number {
-    const { dead, expiring } = this.#context;
-    const before = known === this.#watermark ? undefined : known;
-    const { expiresAt, isTombstone } = after;
-    const dies = isTombstone || expiresAt !== 0;
-    // Replica must write the first dead or expiring object of a slot, because the slot's flag is
-    // written with it.
-    if (dies && dead.missingFlag(key).length > 0) return 0;
-    if (before?.expiresAt && expiring.ended.needsDecoded(before)) return 0;
-    if (dies && expiring.ended.needsDecoded(after)) return 0;
     const change = this.#change;
-    change.kind = VALUE;
-    change.setExcerpt(excerpt);
-    const wasLive = before !== undefined && !before.isTombstone;
-    change.growth = isPageSpan(key) ? 0 : ((Number(!isTombstone) - Number(wasLive)) as Growth);
-    change.key.keyspace = key.keyspace;
-    change.key.slot = key.slot;
-    change.key.pointAt(key.bytes, key.from, key.length);
-    change.value.pointAt(after.bytes, after.from, after.length);
-    const digest = this.#digest;
-    digest.begin(this.#context.digestSeed, key.keyspace, key);
-    if (before !== undefined) digest.add(before.bytes, before.from);
-    digest.add(after.bytes, after.from);
-    change.digestHigh = digest.high;
-    change.digestLow = digest.low;
-    const sequence =
-      this.#context.engine.put(change, this.#replica.time) || this.#write(change, excerpt);
-    if (sequence === 0) return 0;
-    this.#context.liveIndex.noteWrite(key, isTombstone ? 0 : expiresAt || Infinity);
-    this.#replica.observers.noteWritten(key, before, after);
-    if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
-    if (dies || (before !== undefined && before.expiresAt !== 0)) {
-      expiring.note(key, versionBefore.read(before), versionAfter.read(after));
-    }
-    return sequence;
-  }
-
-  /**
-   * Writes a change for which the engine must seal a memtable or delay the acknowledgement, as it
-   * must for many of the large values. Returns 0 if the engine rejects the change.
-   */
-  #write({ digestHigh, digestLow, growth, key, value }: ChangeView, excerpt?: Excerpt): number {
-    const { engine, view } = this.#context;
-    if (engine.isStalled) return 0;
-    const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
-    const digest = { high: digestHigh, low: digestLow };
-    const put = { kind: 'put', ...at, value: value.view(), growth, digest, excerpt } as const;
-    try {
-      const { durable, sequence } = engine.write([put], this.#replica.time);
-      if (view.keyspace(at.keyspace).durability !== 'interval') this.durable = durable;
-      return sequence;
-    } catch (error) {
-      // Replica stalls the write, uses the disk reserve, or reports the error.
-      if (error instanceof KvorumError) return 0;
-      throw error;
-    }
+    change.before = known === this.#watermark ? undefined : known;
+    change.source = source;
+    change.excerpt = excerpt;
+    return this.#writer.putEncoded(key, change);
   }
 }
-
-/** The version of a copy for ExpiringKeys, which does not retain it. */
-class ReusedVersion {
-  readonly #facts = {
-    dot: { actor: 0 as Actor, counter: 0 },
-    time: 0,
-    expiresAt: 0,
-    isTombstone: false,
-  };
-  readonly #version = { context: EMPTY_VECTOR, siblings: [this.#facts] };
-
-  read(copy: PlainObject | undefined): ObjectVersion {
-    if (copy === undefined) return EMPTY_OBJECT;
-    const facts = this.#facts;
-    facts.dot.actor = copy.dotActor as Actor;
-    facts.dot.counter = copy.dotCounter;
-    facts.time = copy.time;
-    facts.expiresAt = copy.expiresAt;
-    facts.isTombstone = copy.isTombstone;
-    return this.#version;
-  }
-}
-
-const versionBefore = new ReusedVersion();
-const versionAfter = new ReusedVersion();
 
 function haveSameVersion(a: PlainObject, b: PlainObject): boolean {
   if (a.dotCounter !== b.dotCounter) return false;

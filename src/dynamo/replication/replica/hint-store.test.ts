@@ -3,16 +3,8 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { TestServer } from '../../../../test/support/storage/test-engine.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
-import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import {
-  HINTS_KEYSPACE,
-  type Hint,
-  HintStore,
-  hintKeyOf,
-  hintPut,
-  hintRemoval,
-  readHint,
-} from './hint-store.ts';
+import { DEFAULT_KEYSPACE, HINTS_KEYSPACE } from '../../protocol/keyspace.ts';
+import { type Hint, HintStore, hintKeyOf, hintPut, hintRemoval, readHint } from './hint-store.ts';
 
 const locations = fc.tuple(fc.nat(253), fc.nat(16_383), fc.uint8Array({ maxLength: 64 }));
 const hints = fc

@@ -17,11 +17,17 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { Clock } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import type { Engine, Entry, ScanRange } from '../../../parts/storage/engine.ts';
-import type { EngineKey, Put, Removal } from '../../../parts/storage/engine-key.ts';
+import type { Entry, ScanRange } from '../../../parts/storage/engine.ts';
+import type {
+  NodeEngine,
+  RecordKey,
+  RecordPut,
+  RecordRemoval,
+} from '../../local-data/node-engine.ts';
+import { readableEntries } from '../../local-data/readable-entries.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
+import { HINTS_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { BaseContext } from './base-context.ts';
-import { readableEntries } from './readable-entries.ts';
 
 export interface HintLimits {
   /** Maximum size of the hints for one target, in bytes, without the copies that they refer to. */
@@ -50,6 +56,13 @@ export interface PendingHints {
   monotonicSinceMs: number;
 }
 
+/** The writes that a target has missed and for which no hint could be stored. */
+export interface DroppedHints {
+  /** The times of the first and the last such write, in Unix milliseconds. */
+  readonly sinceMs: number;
+  readonly lastMs: number;
+}
+
 export interface HintCounters {
   kept: number;
   delivered: number;
@@ -70,11 +83,12 @@ interface HintStoreDependencies extends Pick<BaseContext, 'clock' | 'engine'> {
 
 export class HintStore {
   readonly counters: HintCounters = { kept: 0, delivered: 0, refused: 0 };
-  readonly #engine: Engine;
+  readonly #engine: NodeEngine;
   readonly #clock: Clock;
   readonly #view: HintStoreDependencies['view'];
   readonly #limits: HintLimits;
   #pending = new Map<number, PendingHints>();
+  readonly #dropped = new Map<number, DroppedHints>();
   /**
    * The slots that were unreadable when the hints were counted. Their hints may be missing from the
    * counts.
@@ -84,6 +98,8 @@ export class HintStore {
   #changes = 0;
   /** Maps each hint that is being delivered to whether a further write has relied on it since. */
   readonly #deliveries = new Map<string, boolean>();
+  /** Maps a target's node number to the number of hints delivered to it. */
+  readonly #deliveredTo = new Map<number, number>();
 
   constructor({ clock, engine, view }: HintStoreDependencies, limits: HintLimits = HINT_LIMITS) {
     this.#engine = engine;
@@ -95,6 +111,23 @@ export class HintStore {
   /** Maps a target's node number to its pending hints. Targets without hints are omitted. */
   get pending(): ReadonlyMap<number, PendingHints> {
     return this.#pending;
+  }
+
+  /** Maps a target's node number to the writes that only anti-entropy can bring to it. */
+  get dropped(): ReadonlyMap<number, DroppedHints> {
+    return this.#dropped;
+  }
+
+  /** Records that the target has missed a write of this age, and that no hint says so. */
+  recordDropped(target: number, ageMs = 0): void {
+    const lastMs = this.#clock.wallMs();
+    const sinceMs = Math.min(lastMs - ageMs, this.#dropped.get(target)?.sinceMs ?? lastMs);
+    this.#dropped.set(target, { sinceMs, lastMs });
+  }
+
+  /** Records that the target has all writes of this node from before this Unix time. */
+  recordRepaired(target: number, inSyncMs: number): void {
+    if (inSyncMs > (this.#dropped.get(target)?.lastMs ?? 0)) this.#dropped.delete(target);
   }
 
   /** Whether the store is known to contain no hints. */
@@ -114,6 +147,13 @@ export class HintStore {
     if (this.#changes !== changes) return;
     this.#pending = pending;
     this.#uncounted = unreadable;
+    // The process that stored so many hints may have dropped further ones.
+    const { bytesMax, windowMs } = this.#limits;
+    for (const [target, { bytes, count, sinceMs }] of pending) {
+      const ageMs = this.#clock.wallMs() - sinceMs;
+      const isFull = bytes + (2 * bytes) / count > bytesMax;
+      if (isFull || ageMs >= windowMs) this.recordDropped(target, ageMs);
+    }
   }
 
   /**
@@ -164,11 +204,11 @@ export class HintStore {
   /**
    * Returns the hint that records that `target` is missing the key. If the hint is not stored yet,
    * the caller must write it and then call recordStored(). Throws or rejects with HINTS_FULL. The
-   * caller must hold the key lock.
+   * caller must hold the key lock. `ageMs` is the time since the write that the target has missed.
    */
-  hintFor(target: number, at: KeyAt): MaybePromise<NeededHint> {
+  hintFor(target: number, at: KeyAt, ageMs = 0): MaybePromise<NeededHint> {
     return thenOrNow(this.sequenceOf(target, at), (sequence) => {
-      const hint = { target, at, sinceMs: this.#clock.wallMs() };
+      const hint = { target, at, sinceMs: this.#clock.wallMs() - Math.round(ageMs) };
       if (sequence === 0) this.#checkLimits(hint);
       else if (this.#deliveries.size > 0 && this.#deliveries.has(nameOf(hint))) {
         this.#deliveries.set(nameOf(hint), true);
@@ -180,6 +220,10 @@ export class HintStore {
   /** Begins to track whether writes rely on the hint. The caller must hold the key lock. */
   beginDelivery(hint: Hint): void {
     this.#deliveries.set(nameOf(hint), false);
+  }
+
+  isBeingDelivered(hint: Hint): boolean {
+    return this.#deliveries.has(nameOf(hint));
   }
 
   /** Whether the hint may stand for a write after beginDelivery(). */
@@ -196,6 +240,25 @@ export class HintStore {
     return thenOrNow(this.#engine.get(hintKeyOf(target, at)), (stored) => stored?.sequence ?? 0);
   }
 
+  /** Returns the stored hint, if there is any. */
+  async find(target: number, at: KeyAt): Promise<Hint | undefined> {
+    const stored = await this.#engine.get(hintKeyOf(target, at));
+    return stored && { target, at, sinceMs: new ByteReader(stored.value).varint() };
+  }
+
+  deliveredTo(target: number): number {
+    return this.#deliveredTo.get(target) ?? 0;
+  }
+
+  /** Records that the target has received the writes of all hints from before this Unix time. */
+  recordOldest(target: number, sinceMs: number): void {
+    const pending = this.#pending.get(target);
+    if (pending === undefined || sinceMs <= pending.sinceMs) return;
+    const ageMs = Math.max(0, this.#clock.wallMs() - sinceMs);
+    pending.sinceMs = sinceMs;
+    pending.monotonicSinceMs = this.#clock.monotonicMs() - ageMs;
+  }
+
   /** Counts a hint that was written. */
   recordStored(hint: Hint): void {
     this.counters.kept += 1;
@@ -206,6 +269,7 @@ export class HintStore {
   /** Counts a hint that was removed, because its target has the copy. */
   recordDelivered({ target, at }: Hint): void {
     this.counters.delivered += 1;
+    this.#deliveredTo.set(target, this.deliveredTo(target) + 1);
     this.#changes += 1;
     const pending = this.#pending.get(target);
     if (pending === undefined) return;
@@ -255,14 +319,11 @@ export interface Hint {
   /** The node number of the target, as used in dots. */
   readonly target: number;
   readonly at: KeyAt;
-  /** The time at which the hint was written, in Unix milliseconds on this node's clock. */
+  /** The time of the missed write, in Unix milliseconds on this node's clock. */
   readonly sinceMs: number;
 }
 
-/** The reserved keyspace that stores hints. No configured keyspace can use this number. */
-export const HINTS_KEYSPACE = 254 as KeyspaceNumber;
-
-export function hintKeyOf(target: number, { keyspace, slot, key }: KeyAt): EngineKey {
+export function hintKeyOf(target: number, { keyspace, slot, key }: KeyAt): RecordKey {
   const w = new ByteWriter(key.length + 8);
   w.u32(target);
   w.u8(keyspace);
@@ -274,13 +335,13 @@ function nameOf({ target, at }: Hint): string {
   return hintKeyOf(target, at).key.toString('latin1');
 }
 
-export function hintPut(hint: Hint): Put {
+export function hintPut(hint: Hint): RecordPut {
   const w = new ByteWriter(8);
   w.varint(hint.sinceMs);
   return { ...hintKeyOf(hint.target, hint.at), kind: 'put', value: w.view(), growth: 1 };
 }
 
-export function hintRemoval({ target, at }: Hint): Removal {
+export function hintRemoval({ target, at }: Hint): RecordRemoval {
   return { ...hintKeyOf(target, at), kind: 'removal', growth: -1 };
 }
 

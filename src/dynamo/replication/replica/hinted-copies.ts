@@ -3,56 +3,50 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import type { Engine } from '../../../parts/storage/engine.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
+import type { NodeEngine } from '../../local-data/node-engine.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type CopyWriter, isUnwritten } from './copy-writer.ts';
 import type { Hint, HintStore } from './hint-store.ts';
 import type { KeyLocks } from './key-locks.ts';
 import type { OwnActor } from './own-actor.ts';
-import type { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
-export interface HintedCopiesDependencies {
-  readonly keyLocks: KeyLocks;
-  readonly writer: CopyWriter;
-  readonly clock: ReplicaClock;
-}
-
 export class HintedCopies {
-  readonly #engine: Engine;
+  readonly #engine: NodeEngine;
   readonly #actor: OwnActor;
   readonly #hints: HintStore;
   readonly #keyLocks: KeyLocks;
   readonly #writer: CopyWriter;
-  readonly #clock: ReplicaClock;
 
-  constructor(context: ReplicaContext, { keyLocks, writer, clock }: HintedCopiesDependencies) {
+  constructor(context: ReplicaContext, keyLocks: KeyLocks, writer: CopyWriter) {
     this.#engine = context.engine;
     this.#actor = context.actor;
     this.#hints = context.hints;
     this.#keyLocks = keyLocks;
     this.#writer = writer;
-    this.#clock = clock;
   }
 
   /**
    * Stores hints that node number `target` is missing these copies. The hints do not count toward
-   * W, so any hint that the engine rejects is left to anti-entropy.
+   * W, so any hint that the engine rejects is left to anti-entropy. `ageMs` is the time since the
+   * copies were written.
    */
-  async addHints(target: number, copies: Iterable<KeyAt>): Promise<void> {
+  async addHints(target: number, copies: Iterable<KeyAt>, ageMs = 0): Promise<void> {
     try {
-      for (const at of copies) await this.#addHint(target, at);
+      for (const at of copies) await this.#addHint(target, at, ageMs);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
+      this.#hints.recordDropped(target, ageMs);
     }
   }
 
-  #addHint(target: number, at: KeyAt): MaybePromise<void> {
+  #addHint(target: number, at: KeyAt, ageMs: number): MaybePromise<void> {
     return this.#keyLocks.take(at, () => {
-      return thenOrNow(this.#hints.hintFor(target, at), (needed) => {
-        if (isUnwritten(needed)) this.#writer.putHints(this.#clock.time, [needed]);
+      return thenOrNow(this.#hints.hintFor(target, at, ageMs), (needed) => {
+        if (isUnwritten(needed)) this.#writer.putHints([needed]);
       });
     });
   }
@@ -60,6 +54,24 @@ export class HintedCopies {
   /** Must precede the read of the copy that is delivered. See HintStore.beginDelivery(). */
   beginHintDelivery(hint: Hint): MaybePromise<void> {
     return this.#keyLocks.take(hint.at, () => this.#hints.beginDelivery(hint));
+  }
+
+  /**
+   * Like beginHintDelivery(), for the hint for `target` and the key's hints for `others`. Returns
+   * them, except for hints that are being delivered. Returns none if the former hint is such a
+   * hint, or has been removed.
+   */
+  claimHints(at: KeyAt, target: number, others: readonly number[]): MaybePromise<Hint[]> {
+    return this.#keyLocks.take(at, async () => {
+      const claimed: Hint[] = [];
+      for (const each of new Set([target, ...others])) {
+        const hint = await this.#hints.find(each, at);
+        if (hint !== undefined && !this.#hints.isBeingDelivered(hint)) claimed.push(hint);
+        else if (each === target) break;
+      }
+      for (const hint of claimed) this.#hints.beginDelivery(hint);
+      return claimed;
+    });
   }
 
   /**
@@ -84,7 +96,7 @@ export class HintedCopies {
       if (!isComplete && (others !== undefined || this.#hints.isRenewed(hint))) return false;
       const isKept = others === undefined || (await this.#hasHints(others, at));
       if (!isKept && object !== undefined) await this.#actor.renewIfInContext(object.context);
-      this.#writer.removeHint(hint, isKept ? undefined : object, this.#clock.time);
+      this.#writer.removeHint(hint, isKept ? undefined : object);
       return true;
     });
   }
@@ -93,4 +105,14 @@ export class HintedCopies {
     for (const target of targets) if ((await this.#hints.sequenceOf(target, at)) > 0) return true;
     return false;
   }
+}
+
+/**
+ * Returns the node numbers of the replicas besides the hint's target if this node is only a
+ * fallback. Returns undefined if this node is a replica, and so keeps its copy.
+ */
+export function listOtherReplicas(view: ClusterView, { at, target }: Hint): number[] | undefined {
+  const holders = view.holders(view.keyspace(at.keyspace, at.slot), at.slot);
+  if (holders.includes(view.self)) return undefined;
+  return holders.map((each) => view.nodeNumber(each)).filter((number) => number !== target);
 }

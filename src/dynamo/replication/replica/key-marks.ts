@@ -13,11 +13,12 @@
 // this node responds about the keys of a dropped mark like a replica that is being rebuilt.
 // Skipped entries are gone after a restart, so a node that restarts in this time starts later.
 //
-// An intent (commit/) marks the keys that it writes, until this node has applied its end. That
-// can take days, so only the reads, writes and listings of clients insist on it, and they fail at
-// once when the intent is overdue. Counts, repairs and the copies of other nodes wait briefly: a
-// plain write ranks after the writes of the intent, whichever arrives first. A node that gets no
-// entries asks for a barrier above the intent. A majority has then applied its end or a repetition.
+// An intent (commit/) marks the keys that it writes, until this node has applied its end. Its age
+// does not show whether its transaction is acknowledged, so each read of these keys waits, and
+// fails at once when the intent is overdue. That can last for days, so repairs and the copies of
+// other nodes wait only briefly: a plain write ranks after the writes of the intent, whichever
+// arrives first. A node that gets no entries asks for a barrier above the intent. A majority has
+// then applied its end or a repetition.
 //
 // The keys of an entry are indexed only when a plain request arrives, so a node that serves only
 // logged commands does no work for each key.
@@ -27,6 +28,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import { Glob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { KeySpan } from '../../../parts/storage/engine-key.ts';
+import { transferMs } from '../../admission/admission.ts';
 import { readContext } from '../../causality/object-format.ts';
 import { descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
@@ -36,7 +38,6 @@ import type { GroupId, LogEntry } from '../../protocol/messages/log-messages.ts'
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
 import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
-import { transferMs } from '../load/admission.ts';
 import type { BaseContext } from './base-context.ts';
 import type { LeaseTable } from './leases/lease-table.ts';
 
@@ -93,6 +94,8 @@ export interface WaitOptions {
   readonly isWeak?: boolean;
   /** Whether the request counts toward W instead of R. */
   readonly isWrite?: boolean;
+  /** Whether the request fails without a majority, so that no entry may be passed over for it. */
+  readonly needsMajority?: boolean;
   /** Whether the request also waits for dropped marks, because its reply cannot report them. */
   readonly includesDropped?: boolean;
   /** Whether the request may miss the writes of an intent that stays open. */
@@ -137,6 +140,7 @@ export class KeyMarks {
   readonly #passing = new Set<MarkingGroup>();
   readonly #span = new KeySpan();
   #isPolling = false;
+  #skipCount = 0;
 
   constructor(context: BaseContext, leases: LeaseTable) {
     this.#context = context;
@@ -212,9 +216,21 @@ export class KeyMarks {
     return marks && this.#wait(marks, options);
   }
 
-  /** Like whenApplied(), for a request that counts or compares the keys of a keyspace. */
-  whenAllApplied(keyspace: KeyspaceNumber, options: WaitOptions = {}): Promise<void> | undefined {
-    return this.#wait(this.#marksIn(keyspace), { mayMissIntents: true, ...options });
+  /** Like whenApplied(), for a request that compares all keys of a keyspace. */
+  whenAllApplied(keyspace: KeyspaceNumber, options: WaitOptions): Promise<void> | undefined {
+    return this.#wait(this.#marksIn(keyspace), options);
+  }
+
+  /**
+   * Waits for the entries of a keyspace, but for no intent. Returns the keys whose copies may still
+   * lack a write that was acknowledged before the call, so that the caller can wait for only the
+   * keys that it needs. Pages are left out. Rejects with NO_ANSWER.
+   */
+  async listUnappliedKeys(keyspace: KeyspaceNumber, options: WaitOptions): Promise<KeyAt[]> {
+    const marks = this.#marksIn(keyspace);
+    const entries = marks.filter((mark) => !isIntent(mark));
+    await this.#wait(entries, options);
+    return marks.filter((mark) => this.#marks.has(mark)).flatMap(listClientKeys);
   }
 
   /** Waits briefly for the entries of one group. */
@@ -261,11 +277,17 @@ export class KeyMarks {
 
   /** Drops the marks of a group that skips its entries, and so removes them from its log. */
   skip(group: MarkingGroup): void {
+    this.#skipCount += 1;
     this.#leases.noteMissedEntry(group.id);
     for (const mark of this.#byGroup.get(group) ?? []) this.#drop(mark);
     for (const mark of this.#intentsOf(group)) this.#drop(mark);
     this.#byGroup.delete(group);
     this.#intentsByGroup.delete(group);
+  }
+
+  /** How often this node has skipped entries, whose writes only a repair can bring. */
+  get skipCount(): number {
+    return this.#skipCount;
   }
 
   #intentsOf(group: MarkingGroup): Iterable<Mark> {
@@ -368,11 +390,13 @@ export class KeyMarks {
   }
 
   /**
-   * Whether another member has sent the request, and needs a majority for it. That member may reach
-   * a majority that this node does not see. If it does not, this node's reply would not help it.
+   * Whether the sender needs a majority for the request. It may reach a majority that this node
+   * does not see. If it does not, this node's reply would not help it.
    */
-  #needsMajority({ id, majority }: MarkingGroup, { isWrite, sender }: WaitOptions): boolean {
+  #needsMajority({ id, majority }: MarkingGroup, options: WaitOptions): boolean {
     const { view } = this.#context;
+    const { isWrite, needsMajority, sender } = options;
+    if (needsMajority) return true;
     if (sender === undefined || !id.members.includes(sender)) return false;
     const keyspace = view.keyspace(id.keyspace);
     const need = defaultRequirement(keyspace, isWrite ? 'W' : 'R', view.dataCenterOf(sender)) ?? [];
@@ -482,6 +506,16 @@ function hasListedKey({ items }: Mark, { keyspace, from, toSlot, pattern }: List
     if (glob?.matches(key.view()) ?? true) return true;
   }
   return false;
+}
+
+function listClientKeys({ group, items }: Mark): KeyAt[] {
+  const { keyspace } = group.id;
+  const keys: KeyAt[] = [];
+  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+    const { key } = reader;
+    if (!isPageSpan(key)) keys.push({ keyspace, slot: key.slot, key: key.view() });
+  }
+  return keys;
 }
 
 function objectIn(mark: Mark, key: Buffer): Buffer | undefined {

@@ -5,7 +5,6 @@
 // that. The node then creates no dots until it has become a new actor that is later than every
 // actor seen so far. The directory may have lost other writes too, so all slots are rebuilt.
 
-import type { Engine } from '../../../parts/storage/engine.ts';
 import { type Actor, actorOf, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import {
@@ -13,10 +12,11 @@ import {
   lastIncarnationOf,
   type VersionVector,
 } from '../../causality/version-vector.ts';
+import type { NodeEngine } from '../../local-data/node-engine.ts';
 import type { RebuildState } from './recovery/rebuild-state.ts';
 
 export class OwnActor {
-  readonly #engine: Engine;
+  readonly #engine: NodeEngine;
   readonly #nodeNumber: number;
   readonly #rebuild: RebuildState;
   #actor: Actor;
@@ -27,7 +27,7 @@ export class OwnActor {
   #incarnationSeen = 0;
   #renewal: Promise<void> | undefined;
 
-  constructor(engine: Engine, nodeNumber: number, rebuild: RebuildState) {
+  constructor(engine: NodeEngine, nodeNumber: number, rebuild: RebuildState) {
     this.#engine = engine;
     this.#rebuild = rebuild;
     this.#nodeNumber = nodeNumber;

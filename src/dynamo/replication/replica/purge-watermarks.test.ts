@@ -6,7 +6,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { type Actor, actorOf, type Dot } from '../../causality/dot.ts';
-import { EMPTY_OBJECT, mergeObjects, writeSibling } from '../../causality/siblings.ts';
+import { deadFrom, EMPTY_OBJECT, mergeObjects, writeSibling } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import {
   CUT_ACTOR,
@@ -14,7 +14,11 @@ import {
   EMPTY_VECTOR,
   type VersionVector,
 } from '../../causality/version-vector.ts';
-import { deadFrom, isCoveredByWatermark, isErasable, raisedWatermark } from './purge-watermarks.ts';
+import {
+  isCoveredByWatermark,
+  isErasable,
+  raisedWatermark,
+} from '../../objects/watermark-rules.ts';
 
 const PRIMARIES = 3;
 const KEYS = 2;

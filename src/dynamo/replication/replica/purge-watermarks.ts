@@ -24,27 +24,20 @@
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
-import type { Engine, Entry } from '../../../parts/storage/engine.ts';
-import type { EngineKey, Put, Removal } from '../../../parts/storage/engine-key.ts';
-import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
+import type { Entry } from '../../../parts/storage/engine.ts';
+import { nodeNumberOf } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
-import {
-  EMPTY_OBJECT,
-  isLive,
-  type ObjectVersion,
-  unhiddenSiblings,
-} from '../../causality/siblings.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
-import {
-  CUT_ACTOR,
-  descends,
-  EMPTY_VECTOR,
-  mergeVectors,
-  type VectorEntry,
-  type VersionVector,
-} from '../../causality/version-vector.ts';
+import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
+import type {
+  NodeEngine,
+  RecordKey,
+  RecordPut,
+  RecordRemoval,
+} from '../../local-data/node-engine.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
@@ -59,7 +52,7 @@ import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
  * slot's bystanders (see BystandersOf) are omitted.
  */
 export class PurgeWatermarks {
-  readonly #engine: Engine;
+  readonly #engine: NodeEngine;
   readonly #bystandersOf: BystandersOf;
   /** The object that an absent key represents, indexed by keyspace and then by slot. */
   readonly #objects: (StoredObject | undefined)[][] = [];
@@ -76,7 +69,7 @@ export class PurgeWatermarks {
   #lastCover = EMPTY_OBJECT;
 
   /** `unreadable` lists the slots whose watermark records could not be loaded. */
-  constructor(engine: Engine, bystandersOf: BystandersOf, unreadable: ReadonlySet<Slot>) {
+  constructor(engine: NodeEngine, bystandersOf: BystandersOf, unreadable: ReadonlySet<Slot>) {
     this.#engine = engine;
     this.#bystandersOf = bystandersOf;
     this.#unreadable = unreadable;
@@ -227,8 +220,8 @@ export class PurgeWatermarks {
   }
 
   /** Returns the records of all watermarks, so that they can be rewritten. */
-  records(): Put[] {
-    const puts: Put[] = [];
+  records(): RecordPut[] {
+    const puts: RecordPut[] = [];
     for (const number of this.#slotWatermarks.keys()) {
       const keyspace = number as KeyspaceNumber;
       for (const { slot, watermark } of this.slotWatermarksIn(keyspace, SlotSet.ALL)) {
@@ -295,60 +288,6 @@ function put<T>(table: (T | undefined)[][], { keyspace, slot }: SlotAt, value: T
   slots[slot] = value;
 }
 
-/** The state of a primary at the beginning of a purge. */
-export interface PrimaryPosition {
-  /** A dot that is not older than the last write of this primary in any slot. */
-  readonly last: Dot;
-  readonly watermark: VersionVector;
-}
-
-/**
- * Returns the watermark that is valid after the primaries have reported these states and then
- * synchronized every key.
- */
-export function raisedWatermark(primaries: readonly PrimaryPosition[]): VersionVector {
-  const counted = primaries
-    .map(({ last }): VectorEntry => ({ ...last, isClosed: true }))
-    .sort(compareDots);
-  return primaries.reduce<VersionVector>(
-    (all, { watermark }) => mergeVectors(all, watermark),
-    counted,
-  );
-}
-
-/** Whether an object may be erased under `watermark` if all primaries agree on the time `nowMs`. */
-export function isErasable(
-  object: ObjectVersion,
-  watermark: VersionVector,
-  nowMs: number,
-): boolean {
-  return deadFrom(object) <= nowMs && isCoveredByWatermark(object.context, watermark);
-}
-
-/**
- * Whether the watermark covers the context. A truncated context is missing earlier incarnations of
- * nodes that it still contains. A watermark that covers the later incarnations also covers the
- * earlier incarnations.
- */
-export function isCoveredByWatermark(context: VersionVector, watermark: VersionVector): boolean {
-  const whole = context[0]?.actor === CUT_ACTOR ? context.slice(1) : context;
-  return descends(watermark, whole);
-}
-
-/**
- * Returns the time after which the object has no live sibling, in milliseconds since 1970. Returns
- * 0 if it has only tombstones or no siblings, and Infinity if a value never expires.
- */
-export function deadFrom(version: ObjectVersion): number {
-  let fromMs = 0;
-  for (const sibling of unhiddenSiblings(version)) {
-    if (!isLive(sibling, 0)) continue;
-    if (sibling.expiresAt === 0) return Number.POSITIVE_INFINITY;
-    if (sibling.expiresAt > fromMs) fromMs = sibling.expiresAt;
-  }
-  return fromMs;
-}
-
 // The types of purge records in the engine. Each record exists only for the slots that need it.
 //
 //   keyspace 255, slot;   key: 00 | u8 keyspace   value: vector          watermark of the slot
@@ -369,7 +308,7 @@ export type PurgeRecord =
   | (SlotAt & { readonly kind: 'flag'; readonly sinceMs: number })
   | (SlotAt & { readonly kind: 'keyspace-watermark'; readonly watermark: VersionVector });
 
-export function watermarkPut(at: SlotAt, watermark: VersionVector, isFirst: boolean): Put {
+export function watermarkPut(at: SlotAt, watermark: VersionVector, isFirst: boolean): RecordPut {
   return vectorPut(keyOf(WATERMARK, at), watermark, isFirst);
 }
 
@@ -381,11 +320,11 @@ export function keyspaceWatermarkPut(
   keyspace: KeyspaceNumber,
   watermark: VersionVector,
   isFirst: boolean,
-): Put {
+): RecordPut {
   return vectorPut(keyOf(KEYSPACE_WATERMARK, { keyspace, slot: 0 as Slot }), watermark, isFirst);
 }
 
-function vectorPut(at: EngineKey, watermark: VersionVector, isFirst: boolean): Put {
+function vectorPut(at: RecordKey, watermark: VersionVector, isFirst: boolean): RecordPut {
   // The encoded bytes are not cached with the watermark, because each cached buffer would keep a
   // buffer pool of 64 KiB in memory.
   const w = new ByteWriter(64);
@@ -394,7 +333,7 @@ function vectorPut(at: EngineKey, watermark: VersionVector, isFirst: boolean): P
   return { kind: 'put', keyspace, slot, key, value: w.view(), growth: isFirst ? 1 : 0 };
 }
 
-export function watermarkRemoval(at: SlotAt): Removal {
+export function watermarkRemoval(at: SlotAt): RecordRemoval {
   return { ...keyOf(WATERMARK, at), kind: 'removal', growth: -1 };
 }
 
@@ -402,13 +341,13 @@ export function watermarkRemoval(at: SlotAt): Removal {
  * Builds the record that flags a slot as having dead data. `sinceMs` is the wall clock of this node
  * in milliseconds since 1970.
  */
-export function flagPut(at: SlotAt, sinceMs: number): Put {
+export function flagPut(at: SlotAt, sinceMs: number): RecordPut {
   const w = new ByteWriter(8);
   w.varint(sinceMs);
   return { ...keyOf(FLAG, at), kind: 'put', value: w.view(), growth: 1 };
 }
 
-export function flagRemoval(at: SlotAt): Removal {
+export function flagRemoval(at: SlotAt): RecordRemoval {
   return { ...keyOf(FLAG, at), kind: 'removal', growth: -1 };
 }
 
@@ -427,6 +366,6 @@ export function readPurgeRecord({ slot, key, value }: Entry): PurgeRecord | unde
   return { kind: 'flag', keyspace, slot, sinceMs: v.varint() };
 }
 
-function keyOf(kind: number, { keyspace, slot }: SlotAt): EngineKey {
+function keyOf(kind: number, { keyspace, slot }: SlotAt): RecordKey {
   return { keyspace: PURGE_KEYSPACE, slot, key: Buffer.from([kind, keyspace]) };
 }

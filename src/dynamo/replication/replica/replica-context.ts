@@ -1,6 +1,6 @@
 // The base context with the state that a node has loaded from its data directory.
 
-import type { Put } from '../../../parts/storage/engine-key.ts';
+import type { RecordPut } from '../../local-data/node-engine.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './expiry/dead-slots.ts';
 import type { ExpiringKeys } from './expiry/expiring-keys.ts';
@@ -23,7 +23,7 @@ export interface ReplicaContext extends BaseContext {
   readonly fieldExpirer: FieldExpirer;
   readonly rebuild: RebuildState;
   /** The records of the replicated logs, which are rewritten after corruption. */
-  readonly logs: { records(): Put[] };
+  readonly logs: { records(): RecordPut[] };
   readonly actor: OwnActor;
   readonly rollback: RollbackDetector;
   readonly syncPoints: SyncPoints;

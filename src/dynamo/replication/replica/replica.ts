@@ -1,9 +1,16 @@
-// The local copies of keys. The coordinator reads and writes them, and merges copies that other
-// nodes send. Only one writer at a time holds a key's lock, under which it reads the old object,
-// decides and writes. The lock is released as soon as the engine has accepted the bytes, before
-// they are durable, so that a frequently written key does not cost one fdatasync per write.
+// The local copies of keys, and the only entrance for their changes. No other component can write
+// them to the engine (local-data/node-engine.ts). So every path gets the same rules:
 //
-//   key-locks.ts ──► read ──► write-builder.ts, or merge ──► copy-observers.ts ──► copy-writer.ts
+//   a client's write ─► guard, marks ─► write-builder.ts ─┐
+//   a copy of another node, or of the log ─► merge ───────┴► copy-writer.ts ─┬► engine
+//   a flush, a table, a dropped slot ──────────────────────► slot-writer.ts ─┴► copy-observers.ts
+//
+// A write names its issuer, which stale-write-guard.ts judges. Any other change names its source
+// (register/change-source.ts). It may be acknowledged when whenVisible() has resolved.
+//
+// Only one writer at a time holds a key's lock, under which it reads the old object, decides and
+// writes. The lock is released as soon as the engine has accepted the bytes, before they are
+// durable, so that a frequently written key does not cost one fdatasync per write.
 //
 // Invariants:
 //
@@ -13,11 +20,14 @@
 //   returns data that a power failure could undo.
 // - A copy never loses causal history: a new object covers everything that the old object covered.
 
+import type { ByteSpan } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import type { Clock } from '../../../base/host/host.ts';
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import type { Engine, KeySpan, SlotRange, Written } from '../../../parts/storage/engine.ts';
-import type { Stored } from '../../../parts/storage/engine-key.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
+import type { Engine, KeySpan, SlotRange } from '../../../parts/storage/engine.ts';
+import type { Excerpt, Stored } from '../../../parts/storage/engine-key.ts';
+import type { PauseDetector } from '../../admission/pause-detector.ts';
 import { withClosedContext } from '../../causality/counter.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
@@ -25,57 +35,51 @@ import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
+import { isErasable } from '../../objects/watermark-rules.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import type { StoreReport } from '../../protocol/messages/messages.ts';
-import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
-import type { ChangeSource } from '../register/lease-rules.ts';
+import type { IssuedWrite } from '../../protocol/request.ts';
+import type { ChangeSource } from '../register/change-source.ts';
 import { judgePut } from '../register/put-rules.ts';
 import { CopyObservers } from './copy-observers.ts';
-import {
-  CopyWriter,
-  isUnwritten,
-  NO_HINTS,
-  type ObjectChange,
-  type StorageOptions,
-} from './copy-writer.ts';
+import type { PutOptions } from './copy-writer.ts';
+import { CopyWriter, isUnwritten, NO_HINTS, type StorageOptions } from './copy-writer.ts';
 import { ExpiryMarks } from './expiry/expiry-marks.ts';
-import type { HintStore, NeededHint } from './hint-store.ts';
+import type { ImmediatePut } from './fast-path-copies.ts';
+import { FastPathCopies, ON_DISK } from './fast-path-copies.ts';
+import type { NeededHint } from './hint-store.ts';
 import { HintedCopies } from './hinted-copies.ts';
 import { type Hold, KeyLocks } from './key-locks.ts';
 import { KeyMarks } from './key-marks.ts';
 import { LeaseTable } from './leases/lease-table.ts';
-import type { OwnActor } from './own-actor.ts';
-import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import { RunningLoads } from './recovery/running-loads.ts';
 import { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
-import { StaleWrites } from './stale-writes.ts';
+import { SlotWriter } from './slot-writer.ts';
+import { StaleWriteGuard } from './stale-write-guard.ts';
 import { type PendingPut, TentativePuts } from './tentative-puts.ts';
+import type { LocallyAppliedWrite } from './write-builder.ts';
 import {
   type PreparedWrite,
   type Refusal,
   type VersionOptions,
   WriteBuilder,
 } from './write-builder.ts';
+import type { SlotRecord } from './written-slots.ts';
 import { WrittenSlots } from './written-slots.ts';
 
-/** A write that this node coordinated and applied to its local copy. */
-export interface LocallyAppliedWrite {
-  readonly kind: 'minted';
-  readonly dot: Dot;
-  readonly context: VersionVector;
-  /** The whole encoded object after the write, as sent to the other primaries. */
-  readonly object: Buffer;
-  readonly previous: LiveValue | undefined;
-  /** Resolves when the write is as durable as the keyspace requires; see Written.durable. */
-  readonly durable: Promise<void>;
-}
-
-/** The write got its turn after the deadline, or was refused. Nothing was written. */
+/** The write got its turn after the deadline, or was held up. Nothing was written. */
 export interface TooLate {
   readonly kind: 'too-late';
+  /** Whether it must return to the peer whose client has sent it (protocol/write-guard.ts). */
+  readonly isHeldUp: boolean;
+}
+
+interface ReplicaDependencies {
+  /** The engine of the context, with the methods that change copies. */
+  readonly engine: Engine;
+  readonly pauses: PauseDetector;
 }
 
 /** Confirms that all `primaries` hold exactly the object with the context `confirmed`. */
@@ -85,24 +89,15 @@ export interface Confirmation {
   readonly primaries: readonly number[];
 }
 
-interface ImmediateWrite extends Pick<WriteRequest, 'change'>, Pick<VersionOptions, 'isExclusive'> {
-  readonly stored: Stored | undefined;
-}
-
 export interface ReplicaWriteOptions extends VersionOptions {
   /** Monotonic time after which the write is not applied. */
   readonly deadlineMs: number;
   /** Node numbers for which hints are stored together with the object. */
   readonly targets: readonly number[];
-  /** Asked after all waits, just before the write gets its time (protocol/write-guard.ts). */
-  readonly isRefused?: () => boolean;
-  /** Returns a promise while a node that was paused does not know whether the client has left. */
-  readonly whenResumed?: () => Promise<void> | undefined;
 }
 
 export interface MergeOptions extends StorageOptions {
-  /** Without it, a merge that changes the copy ends the lease of its group. */
-  readonly source?: ChangeSource | undefined;
+  readonly source: ChangeSource;
 }
 
 interface Eviction {
@@ -111,18 +106,19 @@ interface Eviction {
   readonly replicated: PendingPut;
 }
 
-/** Identifies the write that makes a local copy durable: see Replica.whenKept(). */
+/** Identifies the write that makes a local copy durable: see Replica.whenVisible(). */
 export interface WriteDurability {
   /** Sequence number of the write that produced the current state of the copy. */
   readonly sequence: number;
   /** Resolves when that write is durable; undefined if nothing had to be written. */
-  readonly durable: Promise<void> | undefined;
+  readonly durable?: Promise<void> | undefined;
 }
 
 /** The state of this copy after a merge. */
 export type MergeResult = WriteDurability & StoreReport;
 
-const TOO_LATE: TooLate = { kind: 'too-late' };
+const TOO_LATE: TooLate = { kind: 'too-late', isHeldUp: false };
+const HELD_UP: TooLate = { kind: 'too-late', isHeldUp: true };
 const IN_MEMORY: Promise<void> = Promise.resolve();
 
 export class Replica {
@@ -140,15 +136,12 @@ export class Replica {
   readonly writtenSlots: WrittenSlots;
   readonly observers: CopyObservers;
   readonly loads: RunningLoads;
-  readonly staleWrites = new StaleWrites();
-  readonly #engine: Engine;
-  readonly #clock: Clock;
-  readonly #view: ClusterView;
-  readonly #actor: OwnActor;
-  readonly #hints: HintStore;
-  readonly #watermarks: PurgeWatermarks;
+  readonly guard: StaleWriteGuard;
+  readonly slots: SlotWriter;
+  readonly #context: ReplicaContext;
   readonly #writer: CopyWriter;
   readonly #builder: WriteBuilder;
+  readonly #loggedCopies: FastPathCopies;
   readonly #keyLocks = new KeyLocks();
   /**
    * Orders the writes that wait for a logged write of their key to be applied. They cannot wait
@@ -156,28 +149,28 @@ export class Replica {
    */
   readonly #waitingWrites = new KeyLocks();
 
-  constructor(context: ReplicaContext) {
+  constructor(context: ReplicaContext, { engine, pauses }: ReplicaDependencies) {
+    this.#context = context;
     this.leases = new LeaseTable(context);
     this.marks = new KeyMarks(context, this.leases);
     this.expiryMarks = new ExpiryMarks(context);
     this.tentative = new TentativePuts(context, this.leases);
     this.loads = new RunningLoads(context.clock);
-    this.#engine = context.engine;
-    this.#clock = context.clock;
-    this.#view = context.view;
-    this.#actor = context.actor;
-    this.#hints = context.hints;
-    this.#watermarks = context.watermarks;
-    this.#writer = new CopyWriter(context);
+    this.guard = new StaleWriteGuard(context, pauses);
     this.hybridClock = new ReplicaClock(context);
     this.writtenSlots = new WrittenSlots(this.#keyLocks);
-    this.observers = new CopyObservers(context.log, this.#writer, this);
+    this.observers = new CopyObservers(context, this);
+    const { hybridClock: clock, observers } = this;
+    this.#writer = new CopyWriter(context, { clock, engine, observers });
+    this.slots = new SlotWriter(engine, observers, context.digestSeed);
     this.#builder = new WriteBuilder(context, this);
-    this.hinted = new HintedCopies(context, {
-      keyLocks: this.#keyLocks,
-      writer: this.#writer,
-      clock: this.hybridClock,
-    });
+    this.hinted = new HintedCopies(context, this.#keyLocks, this.#writer);
+    this.#loggedCopies = this.createFastPath();
+  }
+
+  /** Returns the access to encoded copies for one user, which keeps the results of its calls. */
+  createFastPath(): FastPathCopies {
+    return new FastPathCopies(this.#context, this, this.#writer);
   }
 
   /** The latest hybrid time that this node knows. It is sent with every message. */
@@ -195,6 +188,14 @@ export class Replica {
     return this.#keyLocks.hold(range);
   }
 
+  /** Prepares for a flush of the keyspace, and returns the record of the writes that follow. */
+  beginFlush(keyspace: KeyspaceNumber): SlotRecord {
+    // The members drop their slots at different moments, so no single copy is reliable.
+    this.leases.endAllIn(keyspace);
+    this.guard.noteUnseenDeletes(keyspace, SlotSet.ALL);
+    return this.writtenSlots.begin(keyspace);
+  }
+
   /** Whether a plain write of the key would have to wait for the log, or behind such a write. */
   isAwaitingLog(key: KeySpan): boolean {
     return this.marks.isMarked(key) || !this.#waitingWrites.isFree(key);
@@ -205,21 +206,21 @@ export class Replica {
    * become durable.
    */
   read(keyspace: Keyspace, at: KeyAt): MaybePromise<Buffer | undefined> {
-    const stored = this.#engine.get(at);
+    const stored = this.#context.engine.get(at);
     if (keyspace.durability === 'interval') return thenOrNow(stored, bytesOf);
-    if (stored instanceof Promise) return stored.then((found) => this.#whenDurable(found));
-    return this.#whenDurable(stored);
+    if (stored instanceof Promise) return stored.then((found) => this.#readDurable(found));
+    return this.#readDurable(stored);
   }
 
   /**
    * Applies a write to the local copy as its coordinator. If the deadline passes first, the write
-   * is never applied. Throws or rejects with HINTS_FULL and the errors of Engine.write and
-   * checkObjectGrowth. The write follows the logged writes that have marked the key.
+   * is never applied. Throws or rejects with STALE_WRITE, HINTS_FULL and the errors of Engine.write
+   * and checkObjectGrowth. The write follows the logged writes that have marked the key.
    */
   write(
     keyspace: Keyspace,
     at: KeyAt,
-    request: WriteRequest,
+    request: IssuedWrite,
     writeOptions: ReplicaWriteOptions,
   ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
     const write = () => this.#write(keyspace, at, request, writeOptions);
@@ -237,40 +238,46 @@ export class Replica {
   #write(
     keyspace: Keyspace,
     at: KeyAt,
-    request: WriteRequest,
+    request: IssuedWrite,
     writeOptions: ReplicaWriteOptions,
   ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
-    if (request.context !== undefined) this.learnContext(request.context);
-    const { deadlineMs, isRefused, targets, whenResumed } = writeOptions;
+    const { actor, clock } = this.#context;
+    const { context, issuer } = request;
+    if (context !== undefined) this.learnContext(context);
+    const { deadlineMs, targets, tentativeUntil } = writeOptions;
     const writeAgain = () => this.#write(keyspace, at, request, writeOptions);
-    const waiting = this.#actor.isStale ? this.#actor.renewed() : whenResumed?.();
+    const waiting = actor.isStale ? actor.renewed() : this.guard.whenResumed(issuer);
     if (waiting !== undefined) return waiting.then(writeAgain);
-    const result = this.#withKeyLockAndHints(targets, at, (before, neededHints) => {
+    const result = this.#withKeyLockAndHints(targets, at, (stored, hints) => {
       // While the old value was read, the actor may have become stale, or the node been paused.
-      if (this.#actor.isStale || whenResumed?.() !== undefined) return undefined;
-      if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;
-      if (isRefused?.()) return TOO_LATE;
-      const applied = this.#applyWrite(keyspace, at, request, before, neededHints, writeOptions);
-      const source = writeOptions.tentativeUntil === undefined ? 'other' : 'put';
-      if (applied?.kind === 'minted') this.leases.noteChange(at, source);
+      if (this.guard.mustWait(issuer, 0)) return issuer.kind === 'peer' ? HELD_UP : undefined;
+      if (actor.isStale) return undefined;
+      if (clock.monotonicMs() >= deadlineMs) return TOO_LATE;
+      const ready = this.#builder.prepare(keyspace, at, request, stored, writeOptions);
+      if (ready?.kind !== 'ready') return ready;
+      const source = tentativeUntil === undefined ? 'direct-write' : 'put';
+      const applied = this.#apply(keyspace, at, ready, { source, hints });
+      if (tentativeUntil !== undefined) this.tentative.add(at, tentativeUntil);
       return applied;
     });
     return thenOrNow(result, (each) => each ?? writeAgain());
   }
 
   /**
-   * Applies a write synchronously over `stored`, which the caller has just read while the key was
-   * unlocked. Returns undefined if the write could not be decided; write() then waits or reports
-   * the reason.
+   * Applies a put of the fast path synchronously over `stored`, which the caller has just read
+   * while the key was unlocked. Returns undefined if the put could not be decided; write() then
+   * waits or reports the reason.
    */
-  tryWrite(
+  tryPut(
     keyspace: Keyspace,
     at: KeyAt,
-    { change, isExclusive = false, stored }: ImmediateWrite,
-  ): LocallyAppliedWrite | Refusal | undefined {
+    { change, isExclusive, issuer, stored }: ImmediatePut,
+  ): LocallyAppliedWrite | undefined {
     try {
-      const request = { keyspace: at.keyspace, key: at.key, change };
-      return this.#applyWrite(keyspace, at, request, stored, NO_HINTS, { isExclusive });
+      const request = { keyspace: at.keyspace, key: at.key, change, issuer };
+      const ready = this.#builder.prepare(keyspace, at, request, stored, { isExclusive });
+      if (ready?.kind !== 'ready') return undefined;
+      return this.#apply(keyspace, at, ready, { source: 'put' });
     } catch (error) {
       if (error instanceof KvorumError) return undefined;
       throw error;
@@ -289,10 +296,10 @@ export class Replica {
     return this.#withKeyLock(at, (stored) => {
       const ready = stored && this.#builder.prepareEviction(keyspace, at, stored, mayEvict);
       if (ready === undefined) return undefined;
-      const written = this.#put(keyspace, at, ready.step);
+      const applied = this.#apply(keyspace, at, ready, { source: 'put' });
       // Under a lease, the tombstone is tentative like a put, so that a full cache keeps its lease.
       if (this.leases.findActiveAt(at) !== undefined) this.tentative.add(at, replicated);
-      return toAppliedWrite(keyspace, ready, written);
+      return applied;
     });
   }
 
@@ -308,8 +315,7 @@ export class Replica {
   ): MaybePromise<LocallyAppliedWrite | undefined> {
     return this.#withKeyLock(at, (stored) => {
       const ready = this.#builder.prepareDiscard(at, stored, dots);
-      if (ready !== undefined) this.leases.noteChange(at, 'other');
-      return ready && toAppliedWrite(keyspace, ready, this.#put(keyspace, at, ready.step));
+      return ready && this.#apply(keyspace, at, ready, { source: 'direct-write' });
     });
   }
 
@@ -317,14 +323,15 @@ export class Replica {
    * Removes the hidden siblings of a copy, so that its reads return to the fast path. Read repair
    * tells the other replicas. Throws or rejects with the errors of Engine.write.
    */
-  discardHidden(keyspace: Keyspace, at: KeyAt): MaybePromise<void> {
+  discardHidden(at: KeyAt): MaybePromise<void> {
     return this.#withKeyLock(at, (stored) => {
       // A tentative put hides nothing for certain, because it may be repeated.
       if (stored === undefined || this.tentative.whenSettled(at) !== undefined) return;
       const before = decodeObject(stored.value);
       const after = this.#builder.discardHidden(before);
-      if (after !== before)
-        this.#put(keyspace, at, { before, after, encoded: encodeObject(after) });
+      if (after === before) return;
+      const step = { before, after, encoded: encodeObject(after) };
+      this.#writer.put(at, step, { source: 'direct-write' });
     });
   }
 
@@ -337,23 +344,37 @@ export class Replica {
       // Larger values would add up to more than a frame can carry.
       if (stored === undefined || stored.value.length > keyspace.limits.objectBytesMax) return;
       const step = this.#builder.prepareUnmarking(decodeObject(stored.value), dot);
-      if (step !== undefined) this.#put(keyspace, at, step);
+      if (step !== undefined) this.#writer.put(at, step, { source: 'direct-write' });
     });
   }
 
   /**
-   * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
-   * wait for durability.
+   * Merges `incoming` into the local copy. Local reads find the result at once, but it may be
+   * acknowledged only after whenVisible().
    */
   merge(
     keyspace: Keyspace,
     at: KeyAt,
     incoming: Buffer,
-    options?: MergeOptions,
+    options: MergeOptions,
   ): MaybePromise<MergeResult> {
     return this.#withKeyLock(at, (before) => {
       return this.#mergeInto(keyspace, at, incoming, before, NO_HINTS, options);
     });
+  }
+
+  /**
+   * Like merge() for an object of a committed entry, without allocating. `excerpt` says where the
+   * engine has the key and the object already. Nothing has changed unless the result is `merged`.
+   */
+  tryMergeLogged(
+    key: KeySpan,
+    object: ByteSpan,
+    excerpt: Excerpt | undefined,
+  ): 'merged' | 'on-disk' | 'declined' {
+    const sequence = this.#loggedCopies.merge(key, object, 'log', excerpt);
+    if (sequence > 0) return 'merged';
+    return sequence === ON_DISK ? 'on-disk' : 'declined';
   }
 
   /** Whether judgePut() applies to an incoming object. */
@@ -370,13 +391,13 @@ export class Replica {
     incoming: Buffer,
   ): MaybePromise<MergeResult> {
     return this.#withKeyLockAndHints([target], at, (before, neededHints) => {
-      return this.#mergeInto(keyspace, at, incoming, before, neededHints);
+      return this.#mergeInto(keyspace, at, incoming, before, neededHints, { source: 'hint' });
     });
   }
 
   /** See PurgeWatermarks.objectOf(). */
   objectOf(at: SlotAt, stored: Buffer | undefined): StoredObject {
-    return this.#watermarks.objectOf(at, stored);
+    return this.#context.watermarks.objectOf(at, stored);
   }
 
   /**
@@ -388,8 +409,8 @@ export class Replica {
     return this.#withKeyLock(at, (stored) => {
       if (stored === undefined) return false;
       const object = decodeObject(stored.value);
-      const mayErase = isErasable(object, this.#watermarks.watermarkOf(at), nowMs);
-      if (mayErase) this.#writer.remove(at, object, this.time);
+      const mayErase = isErasable(object, this.#context.watermarks.watermarkOf(at), nowMs);
+      if (mayErase) this.#writer.erase(at, object);
       else onKept(object);
       return mayErase;
     });
@@ -409,24 +430,35 @@ export class Replica {
    */
   renew(at: KeyAt, sequence: number): MaybePromise<void> {
     return this.#withKeyLock(at, (stored) => {
-      if (stored === undefined) this.#engine.write([{ ...at, kind: 'removal', growth: 0 }]);
-      else if (stored.sequence <= sequence) {
-        this.#engine.write([{ ...at, kind: 'put', value: Buffer.from(stored.value), growth: 0 }]);
-      }
+      if (stored === undefined || stored.sequence <= sequence)
+        this.#writer.rewrite(at, stored?.value);
     });
   }
 
   /**
-   * Resolves when a copy is as durable as the keyspace requires. Returns undefined if it is already
-   * durable.
+   * Resolves when a change may be acknowledged: it is as durable as the keyspace requires, and no
+   * holder of a lease can miss it. Returns undefined if that is so already. `slot` limits the
+   * wait to the lease of its replica group.
    */
-  whenKept(
+  whenVisible(keyspace: Keyspace, written: WriteDurability, slot?: Slot): MaybePromise<void> {
+    const durable = this.whenDurable(keyspace, written);
+    const revoking = this.leases.whenRevoked(keyspace.number, slot);
+    if (revoking === undefined) return durable;
+    return Promise.all([durable, revoking]).then(() => undefined);
+  }
+
+  /**
+   * Resolves when a copy that has been read is as durable as the keyspace requires. Returns
+   * undefined if it is already durable.
+   */
+  whenDurable(
     { durability }: Keyspace,
-    { durable, sequence }: Partial<WriteDurability> & Pick<WriteDurability, 'sequence'>,
+    { durable, sequence }: WriteDurability,
   ): MaybePromise<void> {
+    const { engine } = this.#context;
     if (durability === 'interval') return undefined;
     if (durable !== undefined) return durable;
-    if (sequence > this.#engine.durableSequence()) return this.#engine.whenDurable(sequence);
+    if (sequence > engine.durableSequence()) return engine.whenDurable(sequence);
   }
 
   /**
@@ -436,7 +468,7 @@ export class Replica {
    * earlier actors.
    */
   learnContext(context: VersionVector): boolean {
-    return this.#actor.learn(context);
+    return this.#context.actor.learn(context);
   }
 
   /**
@@ -445,7 +477,6 @@ export class Replica {
    * be shortened.
    */
   closeIncarnations(
-    keyspace: Keyspace,
     at: KeyAt,
     { confirmed, primaries }: Confirmation,
   ): MaybePromise<Buffer | undefined> {
@@ -457,21 +488,22 @@ export class Replica {
       const after = withClosedContext(before, primaries);
       if (after === before) return undefined;
       const encoded = encodeObject(after);
-      this.#put(keyspace, at, { before, after, encoded });
+      this.#writer.put(at, { before, after, encoded }, { source: 'upkeep' });
       this.observers.counters.contextsClosed += 1;
       return encoded;
     });
   }
 
-  #whenDurable(stored: Stored | undefined): MaybePromise<Buffer | undefined> {
+  #readDurable(stored: Stored | undefined): MaybePromise<Buffer | undefined> {
+    const { engine } = this.#context;
     if (stored === undefined) return undefined;
-    if (stored.sequence <= this.#engine.durableSequence()) return stored.value;
-    return this.#engine.whenDurable(stored.sequence).then(() => stored.value);
+    if (stored.sequence <= engine.durableSequence()) return stored.value;
+    return engine.whenDurable(stored.sequence).then(() => stored.value);
   }
 
   /** Reads the stored object and runs `act` on it under the key lock. */
   #withKeyLock<T>(at: KeyAt, act: (before: Stored | undefined) => T): MaybePromise<T> {
-    return this.#keyLocks.take(at, () => thenOrNow(this.#engine.get(at), act));
+    return this.#keyLocks.take(at, () => thenOrNow(this.#context.engine.get(at), act));
   }
 
   /**
@@ -487,27 +519,21 @@ export class Replica {
     this.writtenSlots.note(at);
     return this.#keyLocks.take(at, async () => {
       const neededHints: NeededHint[] = [];
-      for (const target of targets) neededHints.push(await this.#hints.hintFor(target, at));
-      return act(await this.#engine.get(at), neededHints);
+      for (const target of targets) neededHints.push(await this.#context.hints.hintFor(target, at));
+      return act(await this.#context.engine.get(at), neededHints);
     });
   }
 
-  /**
-   * Decides a write and applies it locally. Returns undefined if this actor must be replaced first.
-   */
-  #applyWrite(
-    keyspace: Keyspace,
+  #apply(
+    { durability }: Keyspace,
     at: KeyAt,
-    request: WriteRequest,
-    stored: Stored | undefined,
-    neededHints: readonly NeededHint[],
-    options: VersionOptions,
-  ): LocallyAppliedWrite | Refusal | undefined {
-    const ready = this.#builder.prepare(keyspace, at, request, stored, options);
-    if (ready === undefined || ready.kind === 'condition-failed') return ready;
-    const written = this.#put(keyspace, at, ready.step, neededHints);
-    if (options.tentativeUntil !== undefined) this.tentative.add(at, options.tentativeUntil);
-    return toAppliedWrite(keyspace, ready, written);
+    { dot, previous, step }: PreparedWrite,
+    options: PutOptions,
+  ): LocallyAppliedWrite {
+    const written = this.#writer.put(at, step, options);
+    const durable = durability === 'interval' ? IN_MEMORY : written.durable;
+    const { context } = step.after;
+    return { kind: 'minted', dot, context, object: step.encoded, previous, durable };
   }
 
   #mergeInto(
@@ -516,7 +542,7 @@ export class Replica {
     incoming: Buffer,
     stored: Stored | undefined,
     neededHints: readonly NeededHint[],
-    options?: MergeOptions,
+    options: MergeOptions,
   ): MergeResult {
     const theirs = decodeObject(incoming);
     for (const { time } of theirs.siblings) this.hybridClock.observeCopy(keyspace, time);
@@ -533,14 +559,13 @@ export class Replica {
       return { context, verdict, sequence, durable: undefined };
     }
     if (stored === undefined && merged !== theirs) this.onWidened?.(at);
-    if (isNew) this.leases.noteChange(at, options?.source ?? 'other');
     const encoded = merged === theirs ? incoming : encodeObject(merged);
     const before = stored === undefined ? EMPTY_OBJECT : ours;
-    const excerpt = encoded === incoming ? options?.excerpt : undefined;
-    const step = { before, after: merged, encoded, excerpt, use: options?.use };
+    const excerpt = encoded === incoming ? options.excerpt : undefined;
+    const step = { before, after: merged, encoded, excerpt, use: options.use };
     const { sequence, durable } = isNew
-      ? this.#put(keyspace, at, step, neededHints)
-      : this.#writer.putHints(this.time, neededHints);
+      ? this.#writer.put(at, step, { source: options.source, hints: neededHints })
+      : this.#writer.putHints(neededHints);
     return { context, verdict, sequence, durable };
   }
 
@@ -552,24 +577,10 @@ export class Replica {
     if (merged.siblings.length <= 1) return merged;
     const bytes = merged.siblings.reduce((sum, { value }) => sum + value.length, 0);
     if (bytes <= keyspace.limits.objectBytesMax) return merged;
-    const isHolder = this.#view.holders(keyspace, at.slot).includes(this.#view.self);
+    const { view } = this.#context;
+    const isHolder = view.holders(keyspace, at.slot).includes(view.self);
     return isHolder ? this.#builder.discardHidden(merged) : merged;
   }
-
-  #put(keyspace: Keyspace, at: KeyAt, step: ObjectChange, neededHints = NO_HINTS): Written {
-    this.observers.noteDecoded(keyspace, at, step);
-    return this.#writer.put(at, step, this.time, neededHints);
-  }
-}
-
-function toAppliedWrite(
-  { durability }: Keyspace,
-  { dot, step, previous }: PreparedWrite,
-  written: Written,
-): LocallyAppliedWrite {
-  const durable = durability === 'interval' ? IN_MEMORY : written.durable;
-  const { context } = step.after;
-  return { kind: 'minted', dot, context, object: step.encoded, previous, durable };
 }
 
 function bytesOf(stored: Stored | undefined): Buffer | undefined {

@@ -19,7 +19,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { Entry } from '../../../parts/storage/engine.ts';
-import type { Put } from '../../../parts/storage/engine-key.ts';
+import type { RecordPut } from '../../local-data/node-engine.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { readMany } from '../../protocol/field-codec.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
@@ -169,7 +169,7 @@ export class SyncPoints {
   }
 
   /** Returns all records, so that they can be rewritten. */
-  records(): Put[] {
+  records(): RecordPut[] {
     const stored = [...this.#records.values()].filter(({ isStored }) => isStored);
     return stored.map((record) => putOf({ ...record, isStored: false }));
   }
@@ -197,7 +197,7 @@ export class SyncPoints {
   }
 }
 
-function putOf({ key, groups, isStored }: PeerRecord): Put {
+function putOf({ key, groups, isStored }: PeerRecord): RecordPut {
   const w = new ByteWriter(64);
   w.varint(groups.length);
   for (const { own, peer, slots } of groups) {

@@ -75,7 +75,7 @@ export class TentativePuts {
     if (!this.mayHaveSlot(at)) return undefined;
     const single = this.#attempts.get(nameOfKeyAt(at));
     const batched = this.batched?.findTentative(at);
-    const revoking = this.#leases.isWithheld(at) ? this.#leases.whenRevoked() : undefined;
+    const revoking = this.#leases.whenRevoked(at.keyspace, at.slot);
     if ((single ?? batched ?? revoking) === undefined) return undefined;
     return new Promise((resolve) => {
       const timer = clock.after(WAIT_TIMEOUTS * requestMs, () => resolve([]));

@@ -20,12 +20,6 @@ import {
   type VersionVector,
   withDot,
 } from '../../causality/version-vector.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
-import type { Issuer } from '../../protocol/write-guard.ts';
-import { readsMajority } from '../register/split-rules.ts';
 import {
   type Decision,
   decide,
@@ -33,9 +27,8 @@ import {
   orderOf,
   type ReadCoverage,
   usesPreviousValue,
-} from './change.ts';
-import type { ObjectChange } from './copy-writer.ts';
-import { withEndedHashExpired } from './expiry/expiring-head.ts';
+} from '../../objects/change.ts';
+import { withEndedHashExpired } from '../../objects/expiring-head.ts';
 import {
   type Author,
   encodeChecked,
@@ -43,13 +36,20 @@ import {
   type NextObject,
   nextObject,
   replacement,
-} from './next-object.ts';
+} from '../../objects/next-object.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { IssuedWrite, LiveValue } from '../../protocol/request.ts';
+import type { Issuer } from '../../protocol/write-guard.ts';
+import { readsMajority } from '../register/split-rules.ts';
+import type { ObjectChange } from './copy-writer.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RunningLoads } from './recovery/running-loads.ts';
 import type { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
-import type { StaleWrites } from './stale-writes.ts';
+import type { GuardedWrite, StaleWriteGuard } from './stale-write-guard.ts';
 import type { PendingPut } from './tentative-puts.ts';
 import type { WrittenSlots } from './written-slots.ts';
 
@@ -59,6 +59,18 @@ export interface PreparedWrite {
   readonly dot: Dot;
   readonly previous: LiveValue | undefined;
   readonly step: ObjectChange;
+}
+
+/** A write that this node coordinated and applied to its local copy. */
+export interface LocallyAppliedWrite {
+  readonly kind: 'minted';
+  readonly dot: Dot;
+  readonly context: VersionVector;
+  /** The whole encoded object after the write, as sent to the other primaries. */
+  readonly object: Buffer;
+  readonly previous: LiveValue | undefined;
+  /** Resolves when the write is as durable as the keyspace requires; see Written.durable. */
+  readonly durable: Promise<void>;
 }
 
 export type Refusal = Extract<Decision, { kind: 'condition-failed' }>;
@@ -79,14 +91,12 @@ export interface VersionOptions {
   readonly isExclusive?: boolean;
   /** The local copy is tentative until this outcome is known. */
   readonly tentativeUntil?: PendingPut;
-  /** Absent on the fast path, which takes no write that has a cutoff. */
-  readonly issuer?: Issuer;
 }
 
 interface ReplicaParts {
   readonly hybridClock: ReplicaClock;
   readonly loads: RunningLoads;
-  readonly staleWrites: StaleWrites;
+  readonly guard: StaleWriteGuard;
   readonly writtenSlots: WrittenSlots;
 }
 
@@ -108,7 +118,7 @@ export class WriteBuilder {
   readonly #watermarks: PurgeWatermarks;
   readonly #clock: ReplicaClock;
   readonly #loads: RunningLoads;
-  readonly #staleWrites: StaleWrites;
+  readonly #guard: StaleWriteGuard;
   readonly #writtenSlots: WrittenSlots;
   readonly #author: Author = {
     nextDot: () => this.#actor.nextDot(),
@@ -118,13 +128,13 @@ export class WriteBuilder {
   readonly #successorAuthor: Author = { nextDot: this.#author.nextDot, nextTime: () => 0 };
 
   constructor(context: ReplicaContext, parts: ReplicaParts) {
-    const { hybridClock, loads, staleWrites, writtenSlots } = parts;
+    const { guard, hybridClock, loads, writtenSlots } = parts;
     this.#view = context.view;
     this.#actor = context.actor;
     this.#watermarks = context.watermarks;
     this.#clock = hybridClock;
     this.#loads = loads;
-    this.#staleWrites = staleWrites;
+    this.#guard = guard;
     this.#writtenSlots = writtenSlots;
   }
 
@@ -132,7 +142,7 @@ export class WriteBuilder {
   prepare(
     keyspace: Keyspace,
     at: KeyAt,
-    request: WriteRequest,
+    request: IssuedWrite,
     stored: Stored | undefined,
     options: VersionOptions,
   ): PreparedWrite | Refusal | undefined {
@@ -162,15 +172,7 @@ export class WriteBuilder {
     if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;
     // An expiry change carries the old value, so it must lose to whatever a leader has written.
     const yieldsToLeader = decision.effect === 'expire' && readsMajority(keyspace);
-    const { issuer } = options;
-    const purgedTime = this.#watermarks.coveredTime(at);
-    const author =
-      issuer?.cutoff === undefined
-        ? this.#author
-        : this.#staleWrites.admit(
-            { keyspace, request, issuer, known, afterTime, purgedTime },
-            this.#author,
-          );
+    const author = this.#authorOf(at, { keyspace, request, known, afterTime }, request.issuer);
     // The client has read a version that this copy is missing, and a derived write would lose to
     // that version.
     const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
@@ -186,7 +188,7 @@ export class WriteBuilder {
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
       isExclusive: options.isExclusive,
-      purgedTime,
+      purgedTime: this.#watermarks.coveredTime(at),
       loads: this.#loads,
       nowMs: this.#view.wallMs(),
     });
@@ -196,6 +198,13 @@ export class WriteBuilder {
     const encoded = encodeChecked(keyspace, object, sizeBefore);
     const before = stored === undefined ? EMPTY_OBJECT : known;
     return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
+  }
+
+  /** Throws STALE_WRITE. */
+  #authorOf(at: KeyAt, write: Omit<GuardedWrite, 'issuer' | 'erasedTime'>, issuer: Issuer): Author {
+    if (issuer.cutoff === undefined) return this.#author;
+    const erasedTime = this.#guard.erasedTimeOf(write.keyspace, at);
+    return this.#guard.admit({ ...write, issuer, erasedTime }, this.#author);
   }
 
   /** Builds the tombstone for Replica.evict(). */

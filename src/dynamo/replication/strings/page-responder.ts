@@ -6,15 +6,15 @@
 
 import { decodeEnvelope, isPagedString } from '../../../parts/datatypes/envelope.ts';
 import { childrenOf, PagedString } from '../../../parts/datatypes/strings/paged-string.ts';
-import type { Engine } from '../../../parts/storage/engine.ts';
 import { decodeObject } from '../../causality/object-format.ts';
+import type { NodeEngine } from '../../local-data/node-engine.ts';
+import { loadPages, readPage } from '../../local-data/string-pages.ts';
 import type {
   PageCopy,
   StringPagesReply,
   StringPagesRequest,
 } from '../../protocol/messages/string-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { loadPages, readPage } from './local-pages.ts';
 
 /** Limits the changed pages of a reply to 4 MiB. The reader asks for the others. */
 const CHANGED_PAGES_MAX = 1024;
@@ -31,13 +31,13 @@ export async function readStringPages(
   if (stored === undefined) return { kind: 'string-pages', object: undefined, copies };
   copies.push(...(await readChangedPages(engine, request, stored.value)));
   // A page is durable in the log before it becomes a copy, but the key may have a plain write.
-  await replica.whenKept(view.keyspace(request.keyspace), stored);
+  await replica.whenDurable(view.keyspace(request.keyspace), stored);
   const object = replica.tentative.merge(request, stored.value, (await settling) ?? []);
   return { kind: 'string-pages', object, copies };
 }
 
 /** Does not pause unless a page is on disk. */
-async function readChangedPages(engine: Engine, request: StringPagesRequest, object: Buffer) {
+async function readChangedPages(engine: NodeEngine, request: StringPagesRequest, object: Buffer) {
   const copies: PageCopy[] = [];
   const nodes = decodeObject(object)
     .siblings.filter(isPagedString)

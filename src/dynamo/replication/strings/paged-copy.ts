@@ -19,16 +19,16 @@ import {
   type StringValue,
 } from '../../../parts/datatypes/strings/excerpt.ts';
 import { PagedString, StringBuilder } from '../../../parts/datatypes/strings/paged-string.ts';
-import type { Engine } from '../../../parts/storage/engine.ts';
 import { ORIGIN_FORMAT, readObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { positionIn } from '../../causality/position.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
+import type { NodeEngine } from '../../local-data/node-engine.ts';
+import { peekPages } from '../../local-data/string-pages.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { TOKEN_COUNT } from '../../protocol/messages/collection-chunks.ts';
 import type { GetOutcome, PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { peekPages } from './local-pages.ts';
 
 const plain = new PlainObject();
 
@@ -85,7 +85,7 @@ export class PagedCopy {
   }
 
   /** Returns the encoding of the complete copy, if all pages can be read without waiting. */
-  complete(engine: Engine, at: SlotAt): Buffer | undefined {
+  complete(engine: NodeEngine, at: SlotAt): Buffer | undefined {
     const bytes = Buffer.alloc(this.completeLength);
     const target = bytes.subarray(this.stored.copy(bytes));
     const builder = new StringBuilder(this.string, undefined, target);
@@ -93,7 +93,7 @@ export class PagedCopy {
   }
 
   /** Returns the bytes that the ranges select, if their pages can be read without waiting. */
-  read(engine: Engine, at: SlotAt, ranges?: readonly ByteRange[]): StringValue | undefined {
+  read(engine: NodeEngine, at: SlotAt, ranges?: readonly ByteRange[]): StringValue | undefined {
     const builder = new StringBuilder(this.string, ranges);
     return this.#fill(builder, engine, at) ? builder.finish() : undefined;
   }
@@ -110,7 +110,7 @@ export class PagedCopy {
     return { kind: 'found', values, context: this.object.context, receipt };
   }
 
-  #fill(builder: StringBuilder, engine: Engine, { keyspace, slot }: SlotAt): boolean {
+  #fill(builder: StringBuilder, engine: NodeEngine, { keyspace, slot }: SlotAt): boolean {
     const lookUp = peekPages(engine, { keyspace, slot, id: this.#id });
     return unlessDamaged(() => builder.fill(lookUp, 1))?.length === 0;
   }

@@ -30,8 +30,9 @@ import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { positionIn } from '../../causality/position.ts';
 import { isLive, newestLive, subsumes } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
+import { peekPages } from '../../local-data/string-pages.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer, localFirst } from '../../protocol/cluster-view.ts';
+import { localFirst } from '../../protocol/cluster-view.ts';
 import { mergeCopies } from '../../protocol/keyspace.ts';
 import { TOKEN_COUNT } from '../../protocol/messages/collection-chunks.ts';
 import {
@@ -41,9 +42,9 @@ import {
   type StringPagesRequest,
 } from '../../protocol/messages/string-messages.ts';
 import { ANCHOR, pageKey } from '../../protocol/page-keys.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { LocatedKey } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { peekPages } from './local-pages.ts';
 import { readStringPages } from './page-responder.ts';
 
 /** After this time the next replica is asked too, so that no hung node or disk stops a read. */
@@ -268,10 +269,11 @@ export class StringAssembly {
     const isCurrent = this.#ownObject !== undefined && subsumes(this.#ownObject, object);
     if (!isCurrent && ranges !== undefined) return;
     if (!view.primaries(keyspace, at.slot).includes(view.self)) return;
+    const options = { source: 'other-nodes' } as const;
     await fanOut([...this.#fetched.values()], REQUESTED_PAGES_MAX, async (copy) => {
       const key = pageKey({ slot: at.slot, id: copy.id, page: copy.page });
-      await replica.merge(keyspace, { ...at, key }, copy.object);
+      await replica.merge(keyspace, { ...at, key }, copy.object, options);
     });
-    if (!isCurrent) await replica.merge(keyspace, at, encodeObject(object));
+    if (!isCurrent) await replica.merge(keyspace, at, encodeObject(object), options);
   }
 }

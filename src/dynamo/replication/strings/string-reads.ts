@@ -4,9 +4,9 @@
 
 import { isPagedString, sizeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { countBytes, resolveRanges } from '../../../parts/datatypes/strings/excerpt.ts';
+import { GrowingEdits } from '../../admission/growing-edits.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { GrowingEdits } from '../quorum/growing-edits.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type AssemblyOptions, StringAssembly } from './string-assembly.ts';
 

@@ -10,12 +10,12 @@ import { nodeNumberOf } from '../../causality/dot.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { LOG } from '../../causality/position.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
+import { deadFrom } from '../../causality/siblings.ts';
 import { CUT_ACTOR, descends, EMPTY_VECTOR, mergeVectors } from '../../causality/version-vector.ts';
+import { DYING_SCAN_LIMITS } from '../../local-data/entry-marks.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { DYING_SCAN_LIMITS } from '../replica/entry-marks.ts';
 import type { DeadSlot, SlotIndex } from '../replica/expiry/dead-slots.ts';
-import { deadFrom } from '../replica/purge-watermarks.ts';
 
 export interface PurgeCounters {
   /** Number of watermarks raised, counted once per slot and purge. */

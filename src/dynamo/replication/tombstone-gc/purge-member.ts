@@ -174,7 +174,8 @@ export class PurgeMember {
   async #findErasableMs(keyspace: KeyspaceNumber): Promise<number> {
     const { clock, replica, view } = this.#context;
     const erasableMs = Math.min(view.erasableMs(), this.#log.findOldestRunMs(keyspace));
-    const applying = replica.marks.whenAllApplied(keyspace);
+    // The slots of an old intent join no purge.
+    const applying = replica.marks.whenAllApplied(keyspace, { mayMissIntents: true });
     if (applying === undefined) return erasableMs;
     const { promise, resolve } = Promise.withResolvers<number>();
     const timer = clock.after(this.#context.requestMs * APPLY_WAIT_SHARE, () => resolve(0));

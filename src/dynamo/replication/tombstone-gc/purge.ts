@@ -4,6 +4,7 @@
 // the data of its own node, whether or not the other nodes have raised theirs.
 //
 //   1. open     every primary reports its last dot, its clock and its watermarks
+//      survey   the slots in which fallbacks may hold writes are left out (fallback-survey.ts)
 //   2. compare  equal digests show that the copies of a slot agree (baseline-comparison.ts); a slot
 //               that differs in two purges in a row is repaired as in anti-entropy
 //   3. raise    in the slots that agree, every primary gets a watermark that covers the dots of 1,
@@ -38,21 +39,24 @@ import {
   mergeVectors,
   type VersionVector,
 } from '../../causality/version-vector.ts';
+import { isLargeSlot } from '../../local-data/page-counts.ts';
+import { raisedWatermark } from '../../objects/watermark-rules.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
+import { localFirst } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { Request } from '../../protocol/messages/messages.ts';
 import type { PurgeOpened, SlotWatermark } from '../../protocol/messages/purge-messages.ts';
+import type { SendRequest } from '../../protocol/peers.ts';
 import {
   BaselineComparison,
   type BaselineDependencies,
   syncAll,
 } from '../repair/baseline-comparison.ts';
 import { IncrementalRepair } from '../repair/incremental-repair.ts';
+import { isAcrossLink } from '../repair/link-copies.ts';
+import type { LinkTurns } from '../repair/link-turns.ts';
 import { SLOTS_PER_MESSAGE } from '../repair/slot-repair.ts';
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
-import { isLargeSlot } from '../replica/local-pages.ts';
-import { raisedWatermark } from '../replica/purge-watermarks.ts';
+import { FallbackSurvey } from './fallback-survey.ts';
 import type { LocalRaiseRequest, PurgeMember } from './purge-member.ts';
 
 export interface PurgeTask {
@@ -63,12 +67,10 @@ export interface PurgeTask {
   readonly epoch: number;
 }
 
-/** Sends a request to any member, including this node. */
-export type SendRequest = (member: MemberIndex, request: Request) => Promise<PeerResponse>;
-
 export interface PurgeDependencies extends BaselineDependencies {
   readonly sendRequest: SendRequest;
   readonly member: PurgeMember;
+  readonly turns: LinkTurns;
 }
 
 /** Slots with more keys than this are left to anti-entropy for LARGE_SLOT_MISMATCHES purges. */
@@ -114,7 +116,7 @@ export class Purge {
     // All primaries must erase the same keys, or their digests would differ. So if any primary has
     // to scan a slot, the slot waits until all primaries scan it.
     const unindexed = new Set(opened.flatMap((each) => each.unindexed));
-    const open = [...watermarks.keys()];
+    const open = await this.#surveyFallbacks([...watermarks.keys()]);
     const { number } = this.#task.keyspace;
     const swept = member.chooseSwept(number, unindexed.intersection(new Set(open)));
     const agreed = await this.#compare(open.filter((at) => swept.has(at) || !unindexed.has(at)));
@@ -186,9 +188,24 @@ export class Purge {
     return responses.map((response) => (response.kind === 'purge-opened' ? response : undefined));
   }
 
+  /**
+   * Returns the slots that are not in doubt. The survey follows step 1, so it meets each write that
+   * was acknowledged before a covered delete. It precedes step 2, which meets the delivered hints.
+   */
+  async #surveyFallbacks(slots: readonly Slot[]): Promise<Slot[]> {
+    const { view } = this.#dependencies.context;
+    const survey = new FallbackSurvey(view, this.#task.keyspace, async (member, asked) => {
+      const [reply] = await this.#openAt([member], asked, EMPTY_VECTOR);
+      return reply?.slots.map(({ slot }) => slot) ?? [];
+    });
+    const inDoubt = await survey.findSlotsInDoubt(slots);
+    return slots.filter((slot) => !inDoubt.has(slot));
+  }
+
   /** Compares the replicas, repairing some slots, and returns the slots that are in sync. */
   async #compare(slots: readonly Slot[]): Promise<Set<Slot>> {
-    const { clock, dead, view } = this.#dependencies.context;
+    const { context, repair, turns } = this.#dependencies;
+    const { clock, dead, view } = context;
     const { keyspace, primaries } = this.#task;
     const others = primaries.filter((member) => member !== view.self);
     const agreed = await new BaselineComparison(this.#dependencies, keyspace, others).run(slots);
@@ -201,14 +218,22 @@ export class Purge {
       state.mismatches = agreed.has(slot) ? 0 : state.mismatches + 1;
       if (state.mismatches > 1) differing.push(state);
     }
-    const repair = new IncrementalRepair(this.#dependencies);
+    const needsTurn = differing.length > 0 && others.some((each) => isAcrossLink(view, each));
+    const progress = { countSteps: () => repair.counters.keysSent + repair.counters.keysFetched };
+    const turn = { repaired: primaries, replicas: others };
+    if (needsTurn && !(await turns.take(progress, turn))) return agreed;
+    const incremental = new IncrementalRepair(this.#dependencies);
     const untilMs = clock.monotonicMs() + REPAIR_MS_MAX;
-    while (differing.length > 0 && clock.monotonicMs() < untilMs) {
-      const group = await this.#takeRepairable(differing);
-      const synced = await syncAll(others, group, (member, some) => {
-        return repair.run({ member, keyspace, slots: some });
-      });
-      for (const slot of synced) agreed.add(slot);
+    try {
+      while (differing.length > 0 && clock.monotonicMs() < untilMs) {
+        const group = await this.#takeRepairable(differing);
+        const synced = await syncAll(localFirst(view, others), group, (member, some) => {
+          return incremental.run({ member, keyspace, slots: some });
+        });
+        for (const slot of synced) agreed.add(slot);
+      }
+    } finally {
+      if (needsTurn) turns.release();
     }
     return agreed;
   }

@@ -1,20 +1,23 @@
 // Leads purges (purge.ts) for slots with deleted or expired keys. It collects the slots
 // that are due, and starts one purge for each group with the same primaries. If a primary is down,
-// the slot waits for it indefinitely. The first primary of a slot leads the purge; the other
-// primaries lead only if the first does not. Slots that wait are passed to the live index, so that
-// scans skip their dead keys.
+// or W fallbacks are, the slot waits indefinitely. The first primary of a slot leads the purge; the
+// other primaries lead only if the first does not. Slots that wait are passed to the live index, so
+// that scans skip their dead keys.
 
 import { messageOf } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { PacedWindow } from '../../admission/paced-window.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { PacedWindow } from '../load/paced-window.ts';
+import type { SendRequest } from '../../protocol/peers.ts';
 import type { DigestBaselines } from '../repair/digest-baselines.ts';
+import type { LinkTurns } from '../repair/link-turns.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
-import { Purge, type PurgeDependencies, type PurgeTask, type SendRequest } from './purge.ts';
+import { findAwaitedFallbacks } from './fallback-survey.ts';
+import { Purge, type PurgeDependencies, type PurgeTask } from './purge.ts';
 import type { PurgeMember } from './purge-member.ts';
 import { SWEEP_KEYS_MAX } from './purge-member.ts';
 
@@ -69,6 +72,7 @@ interface CollectorOptions {
   readonly sendRequest: SendRequest;
   readonly member: PurgeMember;
   readonly baselines: DigestBaselines;
+  readonly turns: LinkTurns;
   /**
    * The purge interval: milliseconds between the purges of a slot, so that one purge covers many
    * deletes.
@@ -137,11 +141,19 @@ export class TombstoneCollector {
     for (const slot of dead.all()) {
       const keyspace = slot.deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
       if (keyspace === undefined) continue;
-      for (const member of view.primaries(keyspace, slot.slot)) {
-        if (!this.#canParticipate(member)) waiting.set(member, (waiting.get(member) ?? 0) + 1);
+      for (const member of this.#findMissingMembers(keyspace, slot.slot)) {
+        waiting.set(member, (waiting.get(member) ?? 0) + 1);
       }
     }
     return waiting;
+  }
+
+  /** Returns the members that are down, and without which the slot cannot be purged. */
+  #findMissingMembers(keyspace: Keyspace, slot: Slot): MemberIndex[] {
+    const { view } = this.#context;
+    const canParticipate = (member: MemberIndex) => this.#canParticipate(member);
+    const primaries = view.primaries(keyspace, slot).filter((member) => !canParticipate(member));
+    return [...primaries, ...findAwaitedFallbacks(view, keyspace, slot, canParticipate)];
   }
 
   #isAnyMemberMissing(): boolean {
@@ -164,9 +176,10 @@ export class TombstoneCollector {
 
   #check(): void {
     const { clock, dead } = this.#context;
-    this.#logProgress(clock.monotonicMs());
+    const nowMs = clock.monotonicMs();
+    this.#logProgress(nowMs);
     dead.tick();
-    if (clock.monotonicMs() >= this.#indexingDueMs) void this.#updateLiveIndex();
+    if (nowMs >= this.#indexingDueMs) void this.#updateLiveIndex();
     try {
       if (this.#queue.length === 0) this.#queue = this.#duePurges();
     } catch (error) {
@@ -224,13 +237,39 @@ export class TombstoneCollector {
   async #lead(group: DueSlotGroup): Promise<void> {
     this.#running.add(group);
     try {
-      await new Purge(this.#dependencies, group).run();
+      if (group.isSweep) await this.#leadSweep(group);
+      else await new Purge(this.#dependencies, group).run();
     } catch (error) {
       this.#warn(error);
     }
     this.#running.delete(group);
     this.#startPurges();
     if (group.isSweep && this.#hasWaitingSweeps && this.#maySweep) this.#checkLater(0);
+  }
+
+  /**
+   * Leaves out the slots whose dead keys were only assumed at the start. Their raised watermarks
+   * would tell restores and conditional writes that any absent key may have been deleted.
+   */
+  async #leadSweep(group: DueSlotGroup): Promise<void> {
+    const { budget, clock, dead, view } = this.#context;
+    const slots: Slot[] = [];
+    let fruitlessMs = 0;
+    for (const slot of group.slots) {
+      const state = dead.at({ keyspace: group.keyspace.number, slot });
+      if (state === undefined) continue;
+      const fromMs = clock.monotonicMs();
+      // After a failure the assumption stays, and the other slots are still purged.
+      if (state.index.assumedCount > 0) {
+        await dead.checkAssumptions(state).catch((error) => this.#warn(error));
+      }
+      if (this.#isClosed) return;
+      if (state.deadFromMs <= view.wallMs()) slots.push(slot);
+      else fruitlessMs += clock.monotonicMs() - fromMs;
+    }
+    if (slots.length > 0) await new Purge(this.#dependencies, { ...group, slots }).run();
+    // A purge that began during the rest would sweep nothing.
+    budget.restAfter('key-search', fruitlessMs);
   }
 
   /**
@@ -259,8 +298,9 @@ export class TombstoneCollector {
     const due = this.#dueSlots({ nowMs, wallMs, erasableMs, isFull });
     const needsSweep = (slot: DeadSlot) => slot.index.unindexedFromMs <= erasableMs;
     const unindexed = due.filter(needsSweep);
-    const swept = this.#maySweep ? this.#nextToSweep(unindexed) : [];
-    if (this.#maySweep) this.#hasWaitingSweeps = false;
+    const maySweep = this.#maySweep;
+    const swept = maySweep ? this.#nextToSweep(unindexed) : [];
+    if (maySweep) this.#hasWaitingSweeps = false;
     if (swept.length < unindexed.length) this.#hasWaitingSweeps = true;
     const purges: DueSlotGroup[] = [];
     const filling = new Map<string, DueSlotGroup>();
@@ -353,7 +393,7 @@ export class TombstoneCollector {
     const primaries = view.primaries(keyspace, slot.slot);
     const rank = primaries.indexOf(view.self);
     if (rank < 0 || view.otherSide(keyspace, slot.slot) !== undefined) return RETRY_INTERVALS;
-    if (!primaries.every((each) => this.#canParticipate(each))) return RETRY_INTERVALS;
+    if (this.#findMissingMembers(keyspace, slot.slot).length > 0) return RETRY_INTERVALS;
     const doublings = isFull ? 0 : Math.min(Math.max(0, slot.tries - 1), DOUBLINGS_MAX);
     return (1 + 2 * rank) * 2 ** doublings - intervals;
   }

@@ -9,7 +9,7 @@ import {
   WRITER,
 } from '../../../../test/support/replication/transfer-scenario.ts';
 import { SlotSet, type SlotSpan } from '../../../base/slot-set.ts';
-import { BackgroundBudget } from '../load/background-budget.ts';
+import { BackgroundBudget } from '../../admission/background-budget.ts';
 import { SlotTransfer } from './slot-transfer.ts';
 
 const SMALL_TABLES = { tableBytesTarget: 64 * 1024 };

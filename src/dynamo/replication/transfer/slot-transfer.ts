@@ -5,6 +5,8 @@
 // It fetches single keys: the writes that this node has missed, ranges that are too small for a
 // table, and everything if no transfer succeeds. So no guarantee depends on this file.
 //
+// The nodes of a new data center fetch each slot across the link only once (first-copies.ts).
+//
 // Tables and single keys both wait while this node has no room for them (see TransferRoom).
 //
 // No progress is stored. After a restart, this node recognizes the parts that it has by their size.
@@ -18,9 +20,11 @@ import {
   rangeAfterPart,
   type TransferRange,
 } from '../../../parts/storage/table-transfer.ts';
+import { PacedWindow } from '../../admission/paced-window.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { PacedWindow } from '../load/paced-window.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { divideFirstCopy } from './first-copies.ts';
 import { canSendTables, type FetchObserver, TableFetcher } from './table-fetcher.ts';
 import { TABLES_PER_RECEIVER } from './table-sender.ts';
 import { TransferMeter } from './transfer-meter.ts';
@@ -48,6 +52,8 @@ const BYTES_PER_ENTRY = 512;
 const PRESENT_SHARE = { entries: 1 / 3, bytes: 1 / 6 };
 /** The pause after a round that has failed. It doubles until a table is added. */
 const RETRY_MS = { first: 250, last: 8_000 };
+/** The interval at which a node asks whether a neighbour has fetched its share of a first copy. */
+const NEIGHBOUR_POLL_MS = 250;
 /** The error codes with which a retry would fail again. */
 const LASTING_ERRORS = ['CORRUPTION', 'NO_SUCH_KEYSPACE'] as const;
 /** These errors last too, if the sender has announced that it rejects writes. */
@@ -58,6 +64,10 @@ interface Assignment {
   readonly keyspace: KeyspaceNumber;
   readonly member: MemberIndex;
   readonly slots: SlotSet;
+  /** Whether the slots are new to this data center, so that single keys would cross many times. */
+  readonly isFirstCopy: boolean;
+  /** Whether the member is no primary, but fetches the slots for its data center. */
+  readonly isNeighbour: boolean;
 }
 
 /** Maps each member to the slots that it need not send, or cannot send. */
@@ -72,6 +82,8 @@ export class SlotTransfer {
   readonly #exclusions = new Map<KeyspaceNumber, Exclusions>();
   readonly #meters = new Map<Assignment, TransferMeter>();
   #round = 0;
+  /** The latest epoch that all nodes with slots are known to have adopted. */
+  #settledEpoch = 0;
 
   constructor(context: ReplicationContext, options: TransferOptions = {}) {
     this.#context = context;
@@ -98,6 +110,30 @@ export class SlotTransfer {
     this.#window.close();
   }
 
+  /** Call this when all nodes that hold slots have adopted the topology. */
+  settle(): void {
+    this.#settledEpoch = this.#context.view.epoch;
+  }
+
+  /**
+   * Whether the tables of a first copy have yet to arrive for any of these slots. Slots that no
+   * primary can send as tables do not count, because their comparison waits for the neighbours.
+   */
+  isAwaitingFirstCopy(keyspace: KeyspaceNumber, slots: SlotSet): boolean {
+    const { rebuild, view } = this.#context;
+    const exclusions: Exclusions = this.#exclusions.get(keyspace) ?? new Map();
+    const fetched = exclusions.get('all') ?? SlotSet.NONE;
+    const open = slots.intersection(rebuild.slotsIn(keyspace)).without(fetched);
+    if (open.size === 0) return false;
+    const shares = [...divideFirstCopy(view, keyspace).values()];
+    const due = shares.reduce((all, share) => all.union(share), SlotSet.NONE).intersection(open);
+    for (let member = 0; member < view.memberCount && due.size > 0; member++) {
+      const offered = this.#findOffered(keyspace, member, exclusions);
+      if (view.isPresent(member) && offered.intersection(due).size > 0) return true;
+    }
+    return false;
+  }
+
   /**
    * Resolves when no live member has slots left to send, this node has no room, or many rounds in a
    * row have failed.
@@ -106,8 +142,15 @@ export class SlotTransfer {
     const { clock, log, transferRoom, view } = this.#context;
     for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last; ) {
       if (this.#window.isClosed || transferRoom.isPaused) return;
-      const assignments = view.keyspaces.flatMap(({ number }) => this.#assign(number));
-      if (assignments.length === 0) return;
+      const due = view.keyspaces.flatMap(({ number }) => this.#assign(number));
+      if (due.length === 0) return;
+      // The neighbours wait for this node's share, so it comes first.
+      const own = due.filter(({ isNeighbour }) => !isNeighbour);
+      const assignments = own.length > 0 ? own : await this.#selectFetched(due);
+      if (assignments.length === 0) {
+        await sleep(clock, NEIGHBOUR_POLL_MS);
+        continue;
+      }
       const { tables } = this.counters;
       const results = await Promise.all(assignments.map((each) => this.#fetchAll(each)));
       if (this.counters.tables > tables) pauseMs = RETRY_MS.first;
@@ -119,7 +162,17 @@ export class SlotTransfer {
     log.warn('tables not received', { message: 'the slots are filled key by key, which is slow' });
   }
 
-  /** Gives the live primaries equal shares, those in this data center first. */
+  /** Returns the assignments whose slots the neighbours have fetched. */
+  async #selectFetched(assignments: readonly Assignment[]): Promise<Assignment[]> {
+    const { peers, requestMs, view } = this.#context;
+    // A neighbour in an earlier epoch would not know that it has to fetch anything.
+    if (this.#settledEpoch !== view.epoch) return [];
+    const responses = await Promise.all(
+      assignments.map((each) => callPeer(peers, each.member, toSurvey(each), requestMs)),
+    );
+    return assignments.filter((_, at) => responses[at]?.kind !== 'transfer-pending');
+  }
+
   #assign(keyspace: KeyspaceNumber): Assignment[] {
     const { rebuild, view } = this.#context;
     const rebuilding = rebuild.slotsIn(keyspace);
@@ -132,13 +185,33 @@ export class SlotTransfer {
     for (const [member, slots] of exclusions)
       exclusions.set(member, slots.intersection(rebuilding));
     let left = rebuilding.without(exclusions.get('all') ?? SlotSet.NONE);
+    let firstCopy = SlotSet.NONE;
+    const assignments: Assignment[] = [];
+    for (const [member, share] of left.size === 0 ? [] : divideFirstCopy(view, keyspace)) {
+      firstCopy = firstCopy.union(share);
+      const slots = share.intersection(left).without(exclusions.get(member) ?? SlotSet.NONE);
+      if (member === view.self || slots.size === 0) continue;
+      assignments.push({ keyspace, member, slots, isFirstCopy: true, isNeighbour: true });
+      left = left.without(slots);
+    }
+    for (const [member, slots] of this.#divideAmongPrimaries(keyspace, left, exclusions)) {
+      const isFirstCopy = slots.intersection(firstCopy).size > 0;
+      assignments.push({ keyspace, member, slots, isFirstCopy, isNeighbour: false });
+    }
+    return assignments;
+  }
+
+  /** Gives the live primaries equal shares, those in this data center first. */
+  #divideAmongPrimaries(
+    keyspace: KeyspaceNumber,
+    wanted: SlotSet,
+    exclusions: Exclusions,
+  ): Map<MemberIndex, SlotSet> {
+    let left = wanted;
     const assigned = new Map<MemberIndex, SlotSet>();
     for (const members of left.size === 0 ? [] : this.#listSenders()) {
       const offered = members.map((member) => {
-        const served = view.slotsWhere((slot) => {
-          return view.primaries(view.keyspace(keyspace, slot), slot).includes(member);
-        });
-        return { member, slots: served.without(exclusions.get(member) ?? SlotSet.NONE) };
+        return { member, slots: this.#findOffered(keyspace, member, exclusions) };
       });
       const useful = offered.filter(({ slots }) => slots.intersection(left).size > 0);
       const assignToEach = (countMax: number) => {
@@ -153,7 +226,16 @@ export class SlotTransfer {
       // A member that lacks some slots has not taken its whole share, which leaves a remainder.
       assignToEach(left.size);
     }
-    return [...assigned].map(([member, slots]) => ({ keyspace, member, slots }));
+    return assigned;
+  }
+
+  /** Returns the slots of which the member is a primary, and that it may still send. */
+  #findOffered(keyspace: KeyspaceNumber, member: MemberIndex, exclusions: Exclusions): SlotSet {
+    const { view } = this.#context;
+    const served = view.slotsWhere((slot) => {
+      return view.primaries(view.keyspace(keyspace, slot), slot).includes(member);
+    });
+    return served.without(exclusions.get(member) ?? SlotSet.NONE);
   }
 
   /** Returns groups of live members, by preference. A failure changes their order. */
@@ -180,9 +262,9 @@ export class SlotTransfer {
     let isSenderComplete = false;
     try {
       const survey = await surveySlots(fetcher, assignment);
-      isSenderComplete = !survey.isRebuilding;
+      isSenderComplete = assignment.isNeighbour || !survey.isRebuilding;
       this.#meters.set(assignment, new TransferMeter(survey.bytes));
-      if (this.#isWorthATable({ entries: survey.keys, bytes: survey.bytes })) {
+      if (this.#isWorthATable({ entries: survey.keys, bytes: survey.bytes }, assignment)) {
         await this.#fetchParts(assignment, fetcher, survey.sequence, errors);
       }
     } catch (error) {
@@ -223,7 +305,7 @@ export class SlotTransfer {
           const range: TransferRange = { ...rest, toSlot, last: last && Buffer.from(last) };
           rest = rangeAfterPart(rest, range);
           const own = await engine.transfers.measureSinceDrop(range);
-          if (!this.#isWorthATable(part) || isPresent(own, part)) {
+          if (!this.#isWorthATable(part, assignment) || isPresent(own, part)) {
             meter.skipPart(part.bytes);
             continue;
           }
@@ -244,7 +326,8 @@ export class SlotTransfer {
     }
   }
 
-  #isWorthATable({ bytes, entries }: RangeSize): boolean {
+  #isWorthATable({ bytes, entries }: RangeSize, { isFirstCopy }: Assignment): boolean {
+    if (isFirstCopy && entries > 0) return true;
     return entries >= this.#entriesMin || bytes >= this.#entriesMin * BYTES_PER_ENTRY;
   }
 
@@ -295,9 +378,12 @@ export class SlotTransfer {
   }
 }
 
-function surveySlots(fetcher: TableFetcher, { keyspace, slots }: Assignment) {
-  const request = { kind: 'transfer-survey', keyspace, slots: slots.toBits() } as const;
-  return fetcher.ask(request, 'transfer-surveyed');
+function surveySlots(fetcher: TableFetcher, assignment: Assignment) {
+  return fetcher.ask(toSurvey(assignment), 'transfer-surveyed');
+}
+
+function toSurvey({ keyspace, slots }: Assignment) {
+  return { kind: 'transfer-survey', keyspace, slots: slots.toBits() } as const;
 }
 
 function isPresent(own: RangeSize, part: RangeSize): boolean {

@@ -9,17 +9,16 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { mergeLinearizable } from '../../causality/linearizable-merge.ts';
 import { decodeObject, encodeObject, readVersion } from '../../causality/object-format.ts';
 import { isReplacedBy, PlainObject } from '../../causality/plain-object.ts';
-import { mergeObjects } from '../../causality/siblings.ts';
-import { DigestSum } from '../../protocol/key-digest.ts';
-import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
+import { deadFrom, mergeObjects } from '../../causality/siblings.ts';
 import {
   marksOfKey,
   marksOfObject,
   mayHaveExpiringFields,
   PAGE_MARK,
-} from '../replica/entry-marks.ts';
+} from '../../local-data/entry-marks.ts';
+import { DigestSum } from '../../protocol/key-digest.ts';
+import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
 import { expiryBucketOf, NO_BUCKET, roundToBucket } from '../replica/expiry/expiry-buckets.ts';
-import { deadFrom } from '../replica/purge-watermarks.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 

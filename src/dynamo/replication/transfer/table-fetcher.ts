@@ -4,20 +4,21 @@
 import { hasCode, KvorumError, messageOf } from '../../../base/errors.ts';
 import { FULL_SENDERS_RELEASE } from '../../../base/release.ts';
 import {
-  type IncomingTable,
   rangeAfterPart,
   type TableFiles,
   TRANSFER_FILES,
   type TransferRange,
 } from '../../../parts/storage/table-transfer.ts';
+import { PacedWindow } from '../../admission/paced-window.ts';
+import type { ReceivedTable } from '../../local-data/node-engine.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type {
   ReadRequest,
   TransferReply,
   TransferRequest,
 } from '../../protocol/messages/transfer-messages.ts';
-import { PacedWindow } from '../load/paced-window.ts';
+import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ReceiveRules, TableContents } from './table-contents.ts';
 import { listWatermarks, TableIngestion, type VerifiedTable } from './table-ingestion.ts';
@@ -59,7 +60,7 @@ const NO_ROOM = new KvorumError(
   'It is fetched when there is room.',
 );
 
-type UnverifiedTable = Omit<VerifiedTable, 'contents'>;
+type UnverifiedTable = Omit<VerifiedTable, 'contents' | 'source'>;
 
 /** A table that the sender has written. */
 interface OfferedTable {
@@ -147,7 +148,7 @@ export class TableFetcher {
   async #fetchTable(
     id: number,
     rest: TransferRange,
-    { meter, table }: { readonly meter: PartMeter; readonly table: IncomingTable },
+    { meter, table }: { readonly meter: PartMeter; readonly table: ReceivedTable },
   ): Promise<TransferRange> {
     const { transferRoom } = this.#context;
     const watermarks = listWatermarks(this.#context, rest);
@@ -174,7 +175,11 @@ export class TableFetcher {
     const { range, table } = incoming;
     const rules: ReceiveRules = { digestSeed, nodeNumber: view.nodeNumber(view.self) };
     const contents = (await table.verify(range, rules).catch(throwAsTransient)) as TableContents;
-    const ingestion = new TableIngestion(this.#context, { ...incoming, contents });
+    const ingestion = new TableIngestion(this.#context, {
+      ...incoming,
+      contents,
+      source: 'transfer',
+    });
     if (!(await ingestion.run())) throw NOT_ADDED;
     this.#observer.onAdded({ range, contents, sequence: engine.lastSequence() });
   }

@@ -12,23 +12,20 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { sleep } from '../../../base/host/host.ts';
-import type {
-  Engine,
-  Entry,
-  ScanPortion,
-  ScanRange,
-  SlotRange,
-} from '../../../parts/storage/engine.ts';
-import type { IncomingTable, TransferRange } from '../../../parts/storage/table-transfer.ts';
+import type { Entry, ScanPortion, ScanRange, SlotRange } from '../../../parts/storage/engine.ts';
+import type { TransferRange } from '../../../parts/storage/table-transfer.ts';
 import { readVersion } from '../../causality/object-format.ts';
+import { deadFrom } from '../../causality/siblings.ts';
+import { EXPIRING_FIELDS_MARK, PAGE_MARK } from '../../local-data/entry-marks.ts';
+import type { NodeEngine, ReceivedTable } from '../../local-data/node-engine.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
 import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
 import { isPage } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { EXPIRING_FIELDS_MARK, PAGE_MARK } from '../replica/entry-marks.ts';
+import type { TableSlot } from '../replica/copy-observers.ts';
 import { expiryBucketOf, NO_BUCKET } from '../replica/expiry/expiry-buckets.ts';
-import { deadFrom } from '../replica/purge-watermarks.ts';
+import type { TableSource } from '../replica/slot-writer.ts';
 import type { SlotContents, TableContents } from './table-contents.ts';
 
 const SCAN_LIMITS = { entriesMax: 64, bytesMax: 256 * 1024, isPrefixEnough: true };
@@ -41,7 +38,8 @@ const LAST_PASS_STEP_MS = 10;
 const FLAGS_PER_TURN = 256;
 
 export interface VerifiedTable {
-  readonly table: IncomingTable;
+  readonly table: ReceivedTable;
+  readonly source: TableSource;
   /** The keys that the table covers. */
   readonly range: TransferRange;
   readonly contents: TableContents;
@@ -74,7 +72,7 @@ export function listWatermarks(
 
 /** Yields the entries of a range in portions. Of a large value, they may have only the version. */
 export async function* scanRange(
-  engine: Engine,
+  engine: NodeEngine,
   range: TransferRange,
   changes?: { readonly changedSince: number },
 ): AsyncGenerator<readonly Entry[], void> {
@@ -148,7 +146,7 @@ export class TableIngestion {
    */
   async #install(late: SharedKey[]): Promise<boolean> {
     const { clock, replica } = this.#context;
-    const { range, table } = this.#received;
+    const { range, source, table } = this.#received;
     const hold = replica.holdWrites(range);
     try {
       await hold.whenIdle;
@@ -159,10 +157,11 @@ export class TableIngestion {
         await sleep(clock, 0);
         steppedMs = clock.monotonicMs();
       });
-      return await table.install({
+      return await replica.slots.install(table, {
+        source,
+        slots: this.#describeSlots(),
         totals: { keyspace: range.keyspace, slots: [...this.#slots.values()], time: replica.time },
         isWanted: () => this.#received.isWanted() && this.#haveSameWatermarks(),
-        onInstalled: () => this.#announce(),
         onStuck: hold.fail,
       });
     } finally {
@@ -214,11 +213,12 @@ export class TableIngestion {
 
   async #mergeAll(shared: readonly SharedKey[]): Promise<void> {
     const { replica, stalls, view } = this.#context;
-    const { sequence } = this.#received.table.order;
+    const { source, table } = this.#received;
+    const { sequence } = table.order;
     await fanOut(shared, MERGE_CONCURRENCY, async ({ local, object }) => {
       const { keyspace, key, slot } = local;
       const at = { keyspace, slot, key };
-      const merge = () => replica.merge(view.keyspace(keyspace, slot), at, object);
+      const merge = () => replica.merge(view.keyspace(keyspace, slot), at, object, { source });
       await stalls.run(object.length, merge);
       // A compaction keeps the entry with the higher sequence.
       if (local.sequence < sequence)
@@ -251,19 +251,16 @@ export class TableIngestion {
     }
   }
 
-  /** Tells the indexes in memory that the slots have keys which they have not seen. */
-  #announce(): void {
-    const { expiring, liveIndex, replica } = this.#context;
-    const { contents, range } = this.#received;
-    const { keyspace } = range;
-    for (const { deadFromMs, dyingCount, expiries, marks, slot } of contents.slots) {
-      const at = { keyspace, slot };
-      liveIndex.forget(at);
-      if (dyingCount > 0) expiring.ended.noteUnindexed(at, deadFromMs);
-      if (expiries.length > 0) expiring.noteTable(at, this.#withoutLeftOut(slot, expiries));
-      replica.observers.noteUnknownKeys(at, (marks & PAGE_MARK) !== 0);
-      replica.observers.listeners.notifySlot(at);
-    }
+  /** Returns what the table adds to its slots, without the keys that are merged one by one. */
+  #describeSlots(): TableSlot[] {
+    return this.#received.contents.slots.map(
+      ({ deadFromMs, dyingCount, expiries, marks, slot }) => ({
+        slot,
+        hasPages: (marks & PAGE_MARK) !== 0,
+        deadFromMs: dyingCount > 0 ? deadFromMs : undefined,
+        expiries: this.#withoutLeftOut(slot, expiries),
+      }),
+    );
   }
 
   #withoutLeftOut(slot: number, expiries: readonly number[]): readonly number[] {

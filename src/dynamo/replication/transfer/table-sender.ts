@@ -5,6 +5,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { sleep, type Timer } from '../../../base/host/host.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { OutgoingTable } from '../../../parts/storage/table-transfer.ts';
 import type {
@@ -38,13 +39,18 @@ interface KeptTable {
   lease?: Timer;
 }
 
+/** Whether this node is still fetching some of these slots for its data center. */
+type IsAwaiting = (keyspace: KeyspaceNumber, slots: SlotSet) => boolean;
+
 export class TableSender {
   readonly #context: ReplicationContext;
   /** The outgoing tables, oldest first, keyed by the receiver's node number and table id. */
   readonly #tables = new Map<string, KeptTable>();
+  readonly #isAwaiting: IsAwaiting;
 
-  constructor(context: ReplicationContext) {
+  constructor(context: ReplicationContext, isAwaiting: IsAwaiting = () => false) {
     this.#context = context;
+    this.#isAwaiting = isAwaiting;
   }
 
   close(): void {
@@ -74,6 +80,7 @@ export class TableSender {
   async #survey({ keyspace, slots: bits }: SurveyRequest): Promise<TransferReply> {
     const { engine, rebuild } = this.#context;
     const slots = SlotSet.ofBits(bits);
+    if (this.#isAwaiting(keyspace, slots)) return PENDING;
     let keys = 0;
     let bytes = 0;
     for (const span of engine.digests(keyspace) === undefined ? [] : slots.spans()) {

@@ -54,6 +54,7 @@ const COMMANDS_MIN = 10;
 const CRITERIA = [
   ['disk-space', hasDiskSpace],
   ['data-center', isInCentralDataCenter],
+  ['distance', hasNeighbor],
   ['speed', isFast],
   ['ownership', ({ ownedSlots }) => ownedSlots > 0],
   ['clients', hasClients],
@@ -92,6 +93,11 @@ export function isInCentralDataCenter(
   group: { readonly live: readonly Pick<Candidate, 'dataCenter'>[]; readonly majority: number },
 ): boolean {
   return group.live.filter((each) => each.dataCenter === dataCenter).length >= group.majority;
+}
+
+/** Where each data center is a minority, a lone member would need two far members for its check. */
+function hasNeighbor({ dataCenter, member }: Candidate, { live }: Situation): boolean {
+  return live.some((each) => each.member !== member && each.dataCenter === dataCenter);
 }
 
 function isFast({ delayMs, member }: Candidate, { isBusy, live, self }: Situation): boolean {

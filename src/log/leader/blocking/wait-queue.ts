@@ -104,10 +104,13 @@ export class WaitQueue {
  */
 export class Wakeup extends Proposal {
   readonly waitQueue: WaitQueue;
+  /** The proposal of that waiter. */
+  readonly first: Proposal;
 
   constructor(waitQueue: WaitQueue, submitter: Submitter) {
     super();
-    const { command, home, request } = (waitQueue.first as Waiter).proposal;
+    this.first = (waitQueue.first as Waiter).proposal;
+    const { command, home, request } = this.first;
     this.waitQueue = waitQueue;
     this.home = home;
     new ClientQueue('forwarded').add(this);

@@ -14,6 +14,8 @@ export interface CheckProgress {
   readonly responses: Responses;
   /** Whether the responses include what the clients need in addition to a majority. */
   readonly isNeedMet: boolean;
+  /** Whether the members of the leader's data center stand in for a majority; see Check. */
+  readonly isEnoughNearby?: boolean;
   readonly pendingCount: number;
   readonly hasAskedAll: boolean;
   /** Whether the leader has heard of a later term. */
@@ -39,6 +41,7 @@ export function decideCheck(
   const { responses } = progress;
   const isMajority = group.isMajority(responses);
   if (isMajority && progress.isNeedMet) return 'checked';
+  if (progress.isEnoughNearby && progress.isNeedMet) return 'checked';
   if (progress.isDeposed) return 'unconfirmed';
   if (progress.pendingCount > 0) return 'wait';
   if (!progress.hasAskedAll) return 'ask-all';

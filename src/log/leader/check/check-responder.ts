@@ -1,6 +1,6 @@
 // The follower's side of a check (check.ts). It compares the leader's contexts with its own copies
 // as bytes, and returns the copies that have writes which the leader has not seen. It also marks
-// the keys whose lives the leader may extend (replication/register/expiry-rules.ts).
+// the keys whose lives the leader may extend (objects/expiry-rules.ts).
 
 import { ByteReader, type ByteSpan, ByteWriter } from '../../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
@@ -8,6 +8,8 @@ import { encodeObject, readContext } from '../../../dynamo/causality/object-form
 import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { readVector } from '../../../dynamo/causality/vector-format.ts';
 import { descends, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
+import { serveItems } from '../../../dynamo/local-data/key-loads.ts';
+import { mayConfirmRun, needsExpiryMark } from '../../../dynamo/objects/expiry-rules.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type {
@@ -16,11 +18,6 @@ import type {
   EntryCheck,
 } from '../../../dynamo/protocol/messages/log-messages.ts';
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
-import { serveItems } from '../../../dynamo/replication/fast-path/key-loads.ts';
-import {
-  mayConfirmRun,
-  needsExpiryMark,
-} from '../../../dynamo/replication/register/expiry-rules.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { type KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
 import type { Stored } from '../../../parts/storage/engine-key.ts';
@@ -65,7 +62,8 @@ export function respondToCheck(
     differences.push({ index, at, context: value.view(), stored: readCopy(context, at), settling });
     markExpiry(context, key, undefined, nowMs);
   };
-  const request = { keyspace, items: term >= group.log.term ? items : NOTHING };
+  const isCurrent = term === NO_TERM || term >= group.log.term;
+  const request = { keyspace, items: isCurrent ? items : NOTHING };
   const loading = serveItems(context, request, {
     serve: (item) => {
       const { index, key } = item;

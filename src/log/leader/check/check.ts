@@ -6,20 +6,24 @@
 // - entries that it has skipped, or that another group logged before the slot moved
 // - a later leader, because the followers also report their terms
 //
+// In a group that spans data centers, any members that meet every majority suffice (Check).
+//
 // Followers store nothing for this and need no sync, and a check carries only keys and contexts.
 // This file sends the requests, check-quorum.ts decides, and check-responder.ts replies.
 
 import { assert } from '../../../base/assert.ts';
 import type { Timer } from '../../../base/host/host.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer, localFirst } from '../../../dynamo/protocol/cluster-view.ts';
-import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
+import { localFirst } from '../../../dynamo/protocol/cluster-view.ts';
 import type { CheckRequest } from '../../../dynamo/protocol/messages/log-messages.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import type { Responses } from '../../raft/majority.ts';
 import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
+import { itemsAfter } from '../log/items.ts';
 import { hasCopies } from '../proposals/required-copies.ts';
 import { type CheckFailure, type CheckProgress, decideCheck } from './check-quorum.ts';
 
@@ -33,10 +37,17 @@ export interface Check {
   readonly isTrusted: boolean;
   /** What the responses must meet in addition to a majority. */
   readonly need: QuorumRequirement;
+  /**
+   * If defined, this many trusted members of the leader's data center stand in for a majority. They
+   * meet every majority, alone or with the far members that check the keys in another way.
+   */
+  readonly nearbyCount?: number | undefined;
 }
 
 export interface Checked {
   readonly members: readonly MemberIndex[];
+  /** Whether each of them is trusted. */
+  readonly responses: Responses;
   /** Objects with writes that the leader has not seen, in the format of batch-items.ts. */
   readonly newer: readonly Buffer[];
   /** Whether any member vouches for its copies. A majority need not (raft/majority.ts). */
@@ -96,6 +107,14 @@ class RunningCheck implements Checked, CheckProgress {
     return hasCopies(this.#leader.context.view, this.#check.need, this.members);
   }
 
+  get isEnoughNearby(): boolean {
+    const { nearbyCount } = this.#check;
+    const { group } = this.#leader;
+    if (nearbyCount === undefined) return false;
+    const trusted = this.members.filter((member) => this.responses.get(member) === true);
+    return trusted.filter((member) => !group.view.isFar?.(member)).length >= nearbyCount;
+  }
+
   get hasAskedAll(): boolean {
     return this.#state !== 'asking-preferred';
   }
@@ -105,7 +124,9 @@ class RunningCheck implements Checked, CheckProgress {
   }
 
   start(): void {
-    const { context, group, preferred } = this.#leader;
+    const { context, group } = this.#leader;
+    const isNearby = this.#check.nearbyCount !== undefined;
+    const preferred = isNearby ? group.liveOthersNearby() : this.#leader.preferred;
     this.#count(context.view.self, this.#check.isTrusted && group.isTrusted);
     for (const member of group.liveOthers()) {
       if (preferred.includes(member)) void this.#ask(member);
@@ -141,7 +162,7 @@ class RunningCheck implements Checked, CheckProgress {
     assert(this.#state !== 'over', 'a check ends once');
     this.#state = 'over';
     this.#timer?.cancel();
-    this.#leader.preferred = decision === 'checked' ? this.members : [];
+    if (!this.isEnoughNearby) this.#leader.preferred = decision === 'checked' ? this.members : [];
     this.#resolve(decision === 'checked' ? this : decision);
   }
 
@@ -178,11 +199,4 @@ class RunningCheck implements Checked, CheckProgress {
     }
     this.#decide();
   }
-}
-
-function itemsAfter({ keyspace, items }: CheckRequest, count: number): Buffer | undefined {
-  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
-    if (reader.index === count) return reader.fromCurrent();
-  }
-  return undefined;
 }

@@ -5,6 +5,7 @@ import { assert } from '../../../base/assert.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
 import { sleep, type Timer } from '../../../base/host/host.ts';
 import type { NodeId } from '../../../base/ids.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { writeObject } from '../../../dynamo/causality/object-format.ts';
 import { TRANSACTION_BYTES_MAX } from '../../../dynamo/protocol/execution.ts';
 import {
@@ -13,7 +14,6 @@ import {
   type TransactionId,
 } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { Receipt, WriteReceipt } from '../../../dynamo/protocol/request.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import {
   abort,
   type Call,

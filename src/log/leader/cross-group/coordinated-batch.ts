@@ -11,6 +11,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { COORDINATED_START } from '../../../dynamo/causality/position.ts';
+import type { ReadCoverage } from '../../../dynamo/objects/change.ts';
 import {
   TRANSACTION_BYTES_MAX,
   type TransactionRunner,
@@ -19,7 +20,6 @@ import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
 import type { SlotKey, TransactionId } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { Command, Result } from '../../../dynamo/protocol/messages/log-commands.ts';
 import { pageAt } from '../../../dynamo/protocol/page-keys.ts';
-import type { ReadCoverage } from '../../../dynamo/replication/replica/change.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import { BATCH_READ_BYTES } from '../execution/batch-run.ts';

@@ -10,9 +10,9 @@ import type { Slot } from '../../../base/ids.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import type { ReadCoverage } from '../../../dynamo/objects/change.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { LockedKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
-import type { ReadCoverage } from '../../../dynamo/replication/replica/change.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { HeadCache } from '../../../parts/datatypes/head-cache.ts';
 import { unavailableGroupError, undecidedKeyError } from '../locking/lock-errors.ts';
@@ -72,6 +72,7 @@ export class RemoteReads implements Reads {
   /** A slot keeps its first group, so that a head and its pages come from one leader. */
   readonly #groupsBySlot = new Map<Slot, LockedGroup>();
   readonly #purgedTimes = new Map<BatchRecord, number>();
+  readonly #erasedTimes = new Map<BatchRecord, number>();
   readonly #otherWork: Promise<unknown>[] = [];
   #leaderNowMs = 0;
   #loading = Promise.resolve();
@@ -133,6 +134,10 @@ export class RemoteReads implements Reads {
     return this.#purgedTimes.get(record) ?? 0;
   }
 
+  erasedTimeOf(record: BatchRecord): number {
+    return this.#erasedTimes.get(record) ?? this.purgedTimeOf(record);
+  }
+
   flushedPositionIn(slot: Slot): number {
     return this.groupOf(slot).reply?.flushedPosition ?? 0;
   }
@@ -179,7 +184,7 @@ export class RemoteReads implements Reads {
   }
 
   #complete(record: BatchRecord, locked: LockedKey, leaderNowMs: number): void {
-    const { obstacle, purgedTime, unreachableHome } = locked;
+    const { erasedTime, obstacle, purgedTime, unreachableHome } = locked;
     if (unreachableHome !== undefined) {
       this.#obstruct(record, undecidedKeyError(this.context.view, unreachableHome));
     } else if (obstacle !== undefined) {
@@ -190,6 +195,7 @@ export class RemoteReads implements Reads {
       this.keyBytes += record.itemBytes(0);
       if (locked.waiters !== undefined) this.waiters.set(record.name, locked.waiters);
       if (purgedTime > 0) this.#purgedTimes.set(record, purgedTime);
+      if (erasedTime !== undefined) this.#erasedTimes.set(record, erasedTime);
       for (const { expiresAt } of object.siblings) {
         if (expiresAt <= leaderNowMs)
           this.passedExpiryMs = Math.max(this.passedExpiryMs, expiresAt);

@@ -2,7 +2,6 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import type { Barrier, Command } from '../../../dynamo/protocol/messages/log-commands.ts';
-import { CLIENT_PATIENCE_MS, judgeWrite } from '../../../dynamo/protocol/write-guard.ts';
 import { epochOf } from '../../raft/log-state.ts';
 import { isRecallable, type Proposal } from '../proposals/proposal.ts';
 import type { LeaderState } from './leader-state.ts';
@@ -55,14 +54,10 @@ export class BatchAdmission {
   #mustWait(proposal: Proposal, nowMs: number): boolean {
     if (!isRecallable(proposal)) return false;
     const { beganMs, context } = this.#leader;
-    const { pauses } = context.admission;
     const { deadlineMs, departedMs, from, issuer } = proposal;
-    const waitedMs = context.requestMs - (deadlineMs - nowMs);
-    const hasAwaitedElection =
-      from !== undefined && departedMs < beganMs && waitedMs >= CLIENT_PATIENCE_MS;
-    const hasPaused = pauses.hasPausedSince(departedMs);
-    const isResuming = hasPaused && pauses.resumption !== undefined;
-    return judgeWrite(issuer, { isHeldUp: hasAwaitedElection || hasPaused, isResuming }) === 'wait';
+    const hasAwaitedElection = from !== undefined && departedMs < beganMs;
+    const delayMs = hasAwaitedElection ? context.requestMs - (deadlineMs - nowMs) : 0;
+    return context.replica.guard.mustWait(issuer, delayMs);
   }
 
   /**

@@ -1,14 +1,10 @@
 // The expiry times of the keys that a batch has read. Clients read these keys without the leader,
 // and other batches run beside a large transaction, so the time of a run must agree with what they
-// may have seen (replication/register/expiry-rules.ts).
+// may have seen (objects/expiry-rules.ts).
 
 import { hasExpired } from '../../../base/expiry.ts';
 import { newestLive } from '../../../dynamo/causality/siblings.ts';
-import {
-  judgeRun,
-  mayConfirmRun,
-  needsExpiryMark,
-} from '../../../dynamo/replication/register/expiry-rules.ts';
+import { judgeRun, mayConfirmRun, needsExpiryMark } from '../../../dynamo/objects/expiry-rules.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { fieldExpiriesOf } from '../../../parts/datatypes/envelope.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';

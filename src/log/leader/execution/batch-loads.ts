@@ -1,5 +1,5 @@
 // Reads the local copies of the keys of one batch. The copies that need the device are loaded
-// together (fast-path/key-loads.ts), and each is taken when its block arrives.
+// together (local-data/key-loads.ts), and each is taken when its block arrives.
 //
 //   peek ──on disk──► queued ──► block ──► large value, if any ──► copy
 //                                  └── the disk delivers nothing for a while ──► slow
@@ -10,9 +10,8 @@
 // that its command ends even if no cache has kept the copy.
 
 import type { Clock } from '../../../base/host/host.ts';
+import { DISK_SLOW_MS, KeyLoads } from '../../../dynamo/local-data/key-loads.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
-import { KeyLoads } from '../../../dynamo/replication/fast-path/key-loads.ts';
-import { DISK_SLOW_MS } from '../../../dynamo/replication/quorum/hedger.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import { type Copy, peekCopy, readCopy } from '../check/local-copies.ts';

@@ -15,15 +15,16 @@ import { LOG, positionIn, termOf } from '../../../dynamo/causality/position.ts';
 import { EMPTY_OBJECT, latestOf } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { writeVector } from '../../../dynamo/causality/vector-format.ts';
+import { needsExpiryMark } from '../../../dynamo/objects/expiry-rules.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import { type Keyspace, mergeCopies } from '../../../dynamo/protocol/keyspace.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
-import { needsExpiryMark } from '../../../dynamo/replication/register/expiry-rules.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import { HeadCache } from '../../../parts/datatypes/head-cache.ts';
 import { StoredSpan } from '../../../parts/storage/engine.ts';
 import { type Copy, peekSpan } from '../check/local-copies.ts';
+import type { WriteTimes } from '../log/write-times.ts';
 import { type BatchRecord, nameOfSlotKey } from '../write-set/batch-record.ts';
 import type { LoggedObject, Overlay } from '../write-set/overlay.ts';
 import type { Reads } from '../write-set/reads.ts';
@@ -50,6 +51,8 @@ interface ReadOptions {
 
 export class BatchReads implements Reads {
   highestPosition = 0;
+  /** The position of the last unapplied entry from which the batch has read an object, or 0. */
+  overlayPosition = 0;
   /** Whether the local copies of all keys count (raft/majority.ts). */
   isTrusted = true;
   /** Whether a local copy could not be read. It stands as a missing key until the check. */
@@ -93,6 +96,10 @@ export class BatchReads implements Reads {
     return this.#unchecked.length > 0;
   }
 
+  get unchecked(): readonly BatchRecord[] {
+    return this.#unchecked;
+  }
+
   get hasTentative(): boolean {
     return this.#tentative !== undefined;
   }
@@ -117,6 +124,10 @@ export class BatchReads implements Reads {
 
   purgedTimeOf(record: BatchRecord): number {
     return this.context.watermarks.coveredTime(record);
+  }
+
+  erasedTimeOf({ at }: BatchRecord, positions: Pick<WriteTimes, 'timeOf'>): number {
+    return this.context.replica.guard.erasedTimeOf(this.keyspace, at, positions);
   }
 
   flushedPositionIn(_slot: Slot): number {
@@ -225,6 +236,7 @@ export class BatchReads implements Reads {
     }
     if (logged !== undefined) {
       object = mergeCopies(this.keyspace, logged.object, object);
+      this.overlayPosition = Math.max(this.overlayPosition, logged.position);
     }
     this.adopt(record, object, Math.max(bytes, logged?.bytes ?? 0));
     if (!isTrusted || !this.isOwnWrite(record)) this.#unchecked = appendTo(this.#unchecked, record);
@@ -251,6 +263,19 @@ export class BatchReads implements Reads {
 
   /** Returns the items of a check for the keys that were read since the last call. */
   takeUnchecked(): readonly Buffer[] {
+    const parts = this.encodeUnchecked();
+    if (this.hasUnchecked) this.#unchecked = [];
+    return parts;
+  }
+
+  /** Makes the next check include all keys that the batch has read. Pages keep their state. */
+  checkKeysAgain(): void {
+    const keys = [...this.records.values()].filter((each) => !each.isPage && each.state === 'read');
+    this.#unchecked = [...new Set([...this.#unchecked, ...keys])];
+  }
+
+  /** Like takeUnchecked(), but the keys remain unchecked. */
+  encodeUnchecked(): readonly Buffer[] {
     if (!this.hasUnchecked) return NO_ITEMS;
     const parts: Buffer[] = [];
     let w = new ByteWriter(64 * Math.min(this.#unchecked.length, 1024));
@@ -261,7 +286,6 @@ export class BatchReads implements Reads {
       }
       record.writeItem(w, (record.object as StoredObject).context, writeVector);
     }
-    this.#unchecked = [];
     return appendTo(parts, w.view());
   }
 

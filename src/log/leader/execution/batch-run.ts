@@ -207,6 +207,7 @@ export class BatchRun implements Reservations {
     const { keys, writeSet } = this;
     const { command } = proposal;
     writeSet.beginCommand(proposal.issuer);
+    writeSet.usedKeys = this.#batch.homes.beginCommand(proposal);
     this.#recordCountBefore = writeSet.reads.records.size;
     if (command.kind === 'barrier') return PASSED;
     if (command.kind !== 'commit') this.#execution.begin(proposal, command.slot);
@@ -245,6 +246,7 @@ export class BatchRun implements Reservations {
     const { context, waiters } = this.#batch.leader;
     const { writeSet } = this;
     const { obstacle } = writeSet;
+    writeSet.usedKeys = undefined;
     // A blocked command never runs as a large transaction, and fails instead.
     if (obstacle !== undefined && !(obstacle === 'large' && isWaiter(proposal))) {
       this.#obstruct(proposal, obstacle);

@@ -14,23 +14,24 @@ import { assert } from '../../../base/assert.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { ReadCoverage } from '../../../dynamo/objects/change.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { usesKeys } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { EntryCheck } from '../../../dynamo/protocol/messages/log-messages.ts';
-import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
-import type { ReadCoverage } from '../../../dynamo/replication/replica/change.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { CheckFailure } from '../check/check-quorum.ts';
 import type { Proposal } from '../proposals/proposal.ts';
-import { isMetByMajority } from '../proposals/required-copies.ts';
+import { hasCopies, isMetByMajority } from '../proposals/required-copies.ts';
 import { BatchKeys } from '../write-set/batch-keys.ts';
 import { BatchPages } from '../write-set/batch-pages.ts';
 import { WriteSet } from '../write-set/write-set.ts';
 import { BatchAdmission } from './batch-admission.ts';
+import { BatchHomes, type FarCommand } from './batch-homes.ts';
 import { BatchReads } from './batch-reads.ts';
 import { BatchReceipts } from './batch-receipts.ts';
 import { BATCH_READ_BYTES, BatchRun } from './batch-run.ts';
-import { coverageOfCheck, requirementOfCheck } from './check-requirement.ts';
+import { coverageOfCheck, quorumOfCheck } from './check-requirement.ts';
 import { isLeading, type LeaderState } from './leader-state.ts';
 import type { BatchGuard, RunningBatch } from './transaction-execution.ts';
 
@@ -74,8 +75,15 @@ const NEXT_STATES: Readonly<Record<BatchState, readonly BatchState[]>> = {
  * `interrupted`: the proposals that remain in the batch must run in another batch.
  * `withdrawn`: a follower has refused the offer, so they must too.
  * `unreadable`: a local copy could not be read, and no other member can stand in for it.
+ * `far`: the commands in `Batch.farCommands` need another home check, and the others another batch.
  */
-export type BatchFailure = 'outranked' | 'interrupted' | 'withdrawn' | 'unreadable' | CheckFailure;
+export type BatchFailure =
+  | 'outranked'
+  | 'interrupted'
+  | 'withdrawn'
+  | 'unreadable'
+  | 'far'
+  | CheckFailure;
 
 export interface BatchOptions {
   readonly guard: BatchGuard;
@@ -88,16 +96,20 @@ export class Batch implements RunningBatch {
   readonly guard: BatchGuard;
   readonly admission: BatchAdmission;
   readonly reads: BatchReads;
+  readonly homes: BatchHomes;
   readonly receipts: BatchReceipts;
   proposals: readonly Proposal[];
   /** The proposals that the batch has left for the next batch. */
   left = NONE;
+  /** See the failure `far`. */
+  farCommands: readonly FarCommand[] | undefined;
   runs = 0;
   runsAlone = 0;
   /** How long the last run has taken. */
   runMs = 0;
   readonly #diskFull: KvorumError | undefined;
-  readonly #need: QuorumRequirement;
+  /** See quorumOfCheck(). */
+  readonly #quorum: number;
   #state: BatchState = 'idle';
   #run: BatchRun | undefined;
   #coverage: ReadCoverage | undefined;
@@ -115,7 +127,8 @@ export class Batch implements RunningBatch {
     this.receipts = new BatchReceipts(context.view, group, keyspace);
     this.proposals = proposals;
     this.#diskFull = options.diskFull;
-    this.#need = requirementOfCheck(leader, keyspace, proposals);
+    this.homes = new BatchHomes(leader, this.reads, { proposals, hasTurn: !options.guard.isLarge });
+    this.#quorum = quorumOfCheck(leader, keyspace);
   }
 
   /** The run whose results count. */
@@ -142,7 +155,8 @@ export class Batch implements RunningBatch {
     this.#coverage ??= coverageOfCheck(this.leader, {
       keyspace: this.reads.keyspace,
       slot: firstSlotOf(this.proposals) as Slot,
-      need: this.#need,
+      quorum: this.#quorum,
+      need: this.homes.need,
     });
     return this.#coverage;
   }
@@ -155,10 +169,33 @@ export class Batch implements RunningBatch {
     return this.check(this.execute());
   }
 
-  /** After execute(), returns the check if it can travel with the entry, in this step. */
-  offer(): EntryCheck | undefined {
+  /**
+   * After execute(), returns the followers near the leader if their checks and an offer to the far
+   * followers would suffice, and their checks alone would not.
+   */
+  findNearbyCheckers(): readonly MemberIndex[] | undefined {
+    const { group } = this.leader;
+    const nearby = group.spansDataCenters ? group.liveOthersNearby() : [];
+    return nearby.length > 0 && this.#mayOffer(this.#run as BatchRun, nearby) ? nearby : undefined;
+  }
+
+  /** Resolves with whether these trusted followers have found the keys of the run current. */
+  async checkBeforeOffer(checkers: readonly MemberIndex[]): Promise<boolean> {
+    const parts = this.reads.encodeUnchecked();
+    const check = { parts, isTrusted: true, need: [], nearbyCount: 1 + checkers.length };
+    const checked = await this.leader.checker.run(check);
+    if (typeof checked === 'string' || checked.newer.length > 0) return false;
+    return checkers.every((member) => checked.responses.get(member) === true);
+  }
+
+  /**
+   * After execute(), returns the check if it can travel with the entry, in this step. The
+   * `checkers` have passed checkBeforeOffer().
+   */
+  offer(checkers: readonly MemberIndex[]): EntryCheck | undefined {
     const run = this.#run as BatchRun;
-    const expiresAt = this.#mayOffer(run) ? this.reads.expiries.markForOffer(run) : undefined;
+    const mayOffer = this.#mayOffer(run, checkers);
+    const expiresAt = mayOffer ? this.reads.expiries.markForOffer(run) : undefined;
     if (expiresAt === undefined) return undefined;
     this.#endRun(run);
     this.#enter('offered');
@@ -167,10 +204,10 @@ export class Batch implements RunningBatch {
     return { items: parts[0] as Buffer, expiresAt };
   }
 
-  /** Whether the run may be committed as soon as either follower has found its keys current. */
-  #mayOffer(run: BatchRun): boolean {
+  /** Whether the run may be committed as soon as a further follower has found its keys current. */
+  #mayOffer(run: BatchRun, checkers: readonly MemberIndex[]): boolean {
     const { reads } = this;
-    const { context, group, large } = this.leader;
+    const { large } = this.leader;
     const { writeSet } = run;
     if (run.state !== 'open' || writeSet.isIncomplete || reads.isLoading) return false;
     if (writeSet.isEmpty || !reads.hasUnchecked) return false;
@@ -180,7 +217,50 @@ export class Batch implements RunningBatch {
     // A lock, or a blocked command that ends, could invalidate the run while it is offered.
     if (large.isAnyRunning || run.wakeups !== undefined) return false;
     if (!run.executed.every(isOfClient)) return false;
-    return isMetByMajority(context.view, this.#need, group) && this.#isValid(run);
+    return this.#isCompletedByOffer(run, checkers) && this.#isValid(run);
+  }
+
+  /** Whether the check lacks just one follower, and any follower would do. */
+  #isCompletedByOffer(run: BatchRun, checkers: readonly MemberIndex[]): boolean {
+    const { context, group } = this.leader;
+    const { need } = this.homes;
+    const count = checkers.length + 2;
+    if (count < this.#quorum || this.homes.listUnchecked(run.executed).length > 0) return false;
+    // An offer would keep the turn for a long round trip.
+    if (group.spansDataCenters && this.#nearbyCountOf(run) <= 1 + group.countLiveOthersNearby()) {
+      return false;
+    }
+    if (count >= group.majority && isMetByMajority(context.view, need, group)) return true;
+    return (
+      group.spansDataCenters && hasCopies(context.view, need, [context.view.self, ...checkers])
+    );
+  }
+
+  /** Returns how many members of the leader's data center would complete the next check. */
+  #nearbyCountOf(run: BatchRun): number {
+    // The members of a home check have not learned the time of the run.
+    if (this.#mustAnnounceTime(run)) return this.#quorum;
+    return Math.max(1, this.#quorum - this.homes.countFarCheckers(run.executed));
+  }
+
+  /** Returns Check.nearbyCount. A nearby majority needs none, because its members respond first. */
+  #findNearbyCount(run: BatchRun): number | undefined {
+    const { group } = this.leader;
+    if (!group.spansDataCenters) return undefined;
+    const liveCount = 1 + group.countLiveOthersNearby();
+    const count = this.#nearbyCountOf(run);
+    return count <= liveCount && liveCount < group.majority ? count : undefined;
+  }
+
+  /** Returns false if far commands must leave the batch for another home check. */
+  #coverHomes({ executed }: BatchRun): boolean {
+    const unchecked = this.homes.listUnchecked(executed);
+    if (unchecked.length === 0) return true;
+    // A wake-up has no origin, and cannot leave the batch.
+    const fresh = unchecked.filter(({ proposal: { origin } }) => origin && !origin.repeatedCheck);
+    if (fresh.length > 0) this.farCommands = fresh;
+    else this.homes.includeAll();
+    return fresh.length === 0;
   }
 
   /** Begins a run. Returns a promise if a transaction pauses. */
@@ -209,11 +289,14 @@ export class Batch implements RunningBatch {
       if (run.writeSet.isIncomplete) continue;
 
       this.#enter('checking');
+      if (this.homes.learn(run.executed)) continue;
+      if (!this.#coverHomes(run)) return this.#fail('far');
       if (reads.hasUnchecked || this.#mustConfirmTerm(run) || this.#mustAnnounceTime(run)) {
         const check = {
+          nearbyCount: this.#findNearbyCount(run),
           parts: reads.takeUnchecked(),
           isTrusted: reads.isTrusted,
-          need: this.#need,
+          need: this.homes.need,
         };
         reads.expiries.beginCheck();
         const checked = await leader.checker.run(check);
@@ -336,7 +419,7 @@ export class Batch implements RunningBatch {
 }
 
 /** The other kinds of command change the leader's memory when they are logged. */
-function isOfClient({ command: { kind } }: Proposal): boolean {
+export function isOfClient({ command: { kind } }: Proposal): boolean {
   return kind === 'transaction' || kind === 'write' || kind === 'get';
 }
 

@@ -106,6 +106,7 @@ export class CommitRequests {
         writeSet.reads.read(record, at.key);
       }
       if (record.state !== 'read') writeSet.isIncomplete = true;
+      if (!record.isPage) writeSet.usedKeys?.add(record);
       bytes += record.readBytes;
       records.push(record);
     }

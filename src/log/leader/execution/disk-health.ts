@@ -1,8 +1,8 @@
 // Tells whether the disks of a group can store its writes, and whether a leader's own disk hangs.
 
 import type { KvorumError } from '../../../base/errors.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { bytesOf, lastOf } from '../../raft/log-state.ts';
 import type { Group } from '../log/group.ts';

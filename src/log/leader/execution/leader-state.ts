@@ -20,6 +20,7 @@ import type { LogContext } from '../log/log-context.ts';
 import type { LogCounters } from '../log/log-counters.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
 import type { SnapshotPause } from '../log/snapshot-pause.ts';
+import type { WriteTimes } from '../log/write-times.ts';
 import type { Pacer } from '../pacing/pacer.ts';
 import type { Freezes } from '../pages/freezes.ts';
 import type { HotPages, LeaderPages } from '../pages/hot-pages.ts';
@@ -27,7 +28,6 @@ import type { CommitCalls } from '../proposals/commit-calls.ts';
 import type { ReplyFinder } from '../proposals/reply-lookup.ts';
 import type { Overlay } from '../write-set/overlay.ts';
 import type { CollectionIds } from '../write-set/write-set.ts';
-import type { WriteTimes } from '../write-set/write-times.ts';
 import type { SlowReads } from './batch-loads.ts';
 import type { LargeTransactions } from './large-transactions.ts';
 

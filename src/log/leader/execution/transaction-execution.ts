@@ -8,6 +8,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { positionIn } from '../../../dynamo/causality/position.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
 import { liveSiblings } from '../../../dynamo/causality/siblings.ts';
+import { hasExpiringHead } from '../../../dynamo/objects/expiring-head.ts';
 import {
   DEFAULT_WAITER_RULE,
   type Execution,
@@ -23,7 +24,6 @@ import type { Result } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { Payload } from '../../../dynamo/protocol/payload.ts';
 import type { WriteRequest } from '../../../dynamo/protocol/request.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { hasExpiringHead } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import type { CollectionId } from '../../../parts/datatypes/envelope.ts';
@@ -35,6 +35,7 @@ import { nameOfKey } from '../write-set/batch-record.ts';
 import type { KeyGuard, WriteSet } from '../write-set/write-set.ts';
 import { WriteSetPages } from '../write-set/write-set-pages.ts';
 import type { BatchAdmission } from './batch-admission.ts';
+import type { BatchHomes } from './batch-homes.ts';
 import type { LeaderState } from './leader-state.ts';
 
 /**
@@ -58,6 +59,7 @@ export interface RunningBatch {
   readonly leader: LeaderState;
   readonly guard: BatchGuard;
   readonly admission: BatchAdmission;
+  readonly homes: Pick<BatchHomes, 'beginCommand'>;
   readonly proposals: readonly Proposal[];
   /** The number of runs that have begun, and of the runs with a single proposal. */
   readonly runs: number;

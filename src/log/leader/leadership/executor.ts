@@ -44,12 +44,13 @@ import { Participation } from '../locking/participation.ts';
 import type { Group, Leadership } from '../log/group.ts';
 import { LeaderLog } from '../log/leader-log.ts';
 import type { RunningTransaction } from '../log/log-counters.ts';
+import { WriteTimes } from '../log/write-times.ts';
 import { Pace, type PacedLeader } from '../pacing/pacer.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { type Proposal, waitOf } from '../proposals/proposal.ts';
 import { type EncodedWrites, Overlay } from '../write-set/overlay.ts';
-import { WriteTimes } from '../write-set/write-times.ts';
 import { BATCH_PROPOSALS_MAX, nextBatchSize } from './batch-size.ts';
+import { FarChecks } from './far-checks.ts';
 import { HeldCommit } from './held-commit.ts';
 import { LoggedBatches } from './logged-batches.ts';
 import { Offers } from './offers.ts';
@@ -57,6 +58,7 @@ import { STALLED_LEADER, Watchdog, type WatchedExecutor } from './watchdog.ts';
 
 /** Fraction of the request timeout after which a transfer is given up, so that no command fails. */
 const TRANSFER_SHARE = 1 / 3;
+const NO_MEMBERS: readonly MemberIndex[] = [];
 const UNTRUSTED = {
   kind: 'failed',
   error: new KvorumError(
@@ -99,6 +101,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   readonly #heldCommit: HeldCommit;
   readonly #logged: LoggedBatches;
   readonly #offers: Offers;
+  readonly #farChecks: FarChecks;
   readonly #watchdog = new Watchdog(this);
   readonly #end = Promise.withResolvers<void>();
   /** The large transactions that wait for a turn. Each takes the place of a batch. */
@@ -125,7 +128,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
       freezes: new Freezes(context.clock),
       hotPages: dependencies.allHotPages.open(),
       ids: { last: 0 },
-      writeTimes: new WriteTimes(),
+      writeTimes: new WriteTimes(group.loggedTimes),
       large: new LargeTransactions({
         context,
         locks,
@@ -157,6 +160,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     this.#heldCommit = new HeldCommit(this.leader, () => this.#isEntryDue);
     this.#logged = new LoggedBatches(this.leader);
     this.#offers = new Offers(this.leader, this.#logged);
+    this.#farChecks = new FarChecks(this.leader, (proposals) => this.#resume(proposals, []));
     this.leader.waiters.expect(group.expectedWaiterCount, () => this.#schedule());
     group.expectedWaiterCount = 0;
     dependencies.counters.electionsWon += 1;
@@ -218,6 +222,10 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
 
   get hasMajorityNearby(): boolean {
     return 1 + this.#group.countLiveOthersNearby() >= this.#group.majority;
+  }
+
+  get commitsAcrossLink(): boolean {
+    return this.#group.commitsAcrossLink;
   }
 
   get expectsEntry(): boolean {
@@ -497,9 +505,15 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   }
 
   #offerOrCheck(batch: Batch, taken: readonly Proposal[]): void {
-    const check = this.#offers.admitBatch() ? batch.offer() : undefined;
-    if (check === undefined) void this.#checkAndLog(batch, taken);
-    else this.#offers.send(batch, check);
+    const isAdmitted = this.#offers.admitBatch();
+    const checkers = (isAdmitted && batch.findNearbyCheckers()) || NO_MEMBERS;
+    const proceed = (mayOffer: boolean) => {
+      const check = mayOffer && this.#offers.isReady(checkers) ? batch.offer(checkers) : undefined;
+      if (check === undefined) void this.#checkAndLog(batch, taken);
+      else this.#offers.send(batch, check, checkers);
+    };
+    if (checkers.length === 0) proceed(isAdmitted);
+    else void batch.checkBeforeOffer(checkers).then(proceed);
   }
 
   async #checkAndLog(batch: Batch, taken: readonly Proposal[]): Promise<void> {
@@ -532,6 +546,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     });
     const unexecuted = end === 'checked' ? left : proposals.concat(left);
     if (unexecuted.length > 0) this.#queue = unexecuted.concat(this.#queue);
+    if (batch.farCommands) this.#queue = this.#farChecks.hold(batch.farCommands, this.#queue);
     const hasExecuted = end === 'checked' && batch.run.executed.length > 0;
     if (hasExecuted || this.#hasQueueAdvanced(taken, unexecuted)) this.#watchdog.noteProgress();
     if (end !== 'checked' && !this.isLeading) for (const each of proposals) each.lostLeaders += 1;
@@ -630,7 +645,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   /** Replies, begins the next batch, or completes the retirement, as far as the log allows. */
   #proceed(): void {
     if (!this.isLeading) return;
-    this.#logged.deliver();
+    if (this.#logged.deliver()) this.#heldCommit.noteRequest();
     // A barrier waits until its entry is applied, and so does a write that needs all members.
     if (this.#logged.awaitedPosition <= this.leader.log.visible) this.#heldCommit.noteRequest();
     this.#heldCommit.review();

@@ -8,12 +8,16 @@ import { KvorumError } from '../../../base/errors.ts';
 import { appendTo } from '../../../base/lists/short-lists.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { CommitRecord } from '../../../dynamo/protocol/messages/commit-messages.ts';
-import type { Barrier, Result } from '../../../dynamo/protocol/messages/log-commands.ts';
+import {
+  type Barrier,
+  entriesOf,
+  type Result,
+} from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
-import { epochOf, lastOf } from '../../raft/log-state.ts';
+import { countUpTo, epochOf, lastOf } from '../../raft/log-state.ts';
 import type { Backlog, Leader } from '../../raft/state.ts';
-import { copiesOf, membersWith } from '../../raft/visibility.ts';
-import type { Batch } from '../execution/batch.ts';
+import { copiesOf, membersShowing, membersWith } from '../../raft/visibility.ts';
+import { type Batch, isOfClient } from '../execution/batch.ts';
 import type { BatchReceipts } from '../execution/batch-receipts.ts';
 import type { BatchRun } from '../execution/batch-run.ts';
 import { encodeReplies, highestOf, lookupOf } from '../execution/entry-replies.ts';
@@ -21,7 +25,12 @@ import type { LeaderState } from '../execution/leader-state.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Proposal } from '../proposals/proposal.ts';
-import { awaitedCopiesOf, hasCopies, isMetByMajority } from '../proposals/required-copies.ts';
+import {
+  awaitedCopiesOf,
+  hasCopies,
+  homeCopiesOf,
+  isMetByMajority,
+} from '../proposals/required-copies.ts';
 import type { EncodedWrites } from '../write-set/overlay.ts';
 import type { WriteSet } from '../write-set/write-set.ts';
 
@@ -46,6 +55,8 @@ export class LoggedBatches {
   readonly #leader: LeaderState;
   /** In the order of their positions. */
   #batches: LoggedBatch[] = [];
+  /** Whether a result has just left for a node that waits until its entry is applied. */
+  #isCommitAwaited = false;
 
   constructor(leader: LeaderState) {
     this.#leader = leader;
@@ -105,18 +116,38 @@ export class LoggedBatches {
   }
 
   /** Keeps the results of the batch for deliver() or close(). */
-  awaitResults({ receipts, run }: Batch, marker: Attempt | undefined): void {
-    const { executed, writeSet, writtenSlots } = run;
-    const position = lastOf(this.#leader.group.log);
-    this.#batches = appendTo(this.#batches, {
-      position,
+  awaitResults(batch: Batch, marker: Attempt | undefined): void {
+    const { group, log } = this.#leader;
+    const { executed, writeSet, writtenSlots } = batch.run;
+    const overtakes = marker === undefined && this.#mayOvertake(batch);
+    const logged = {
+      position: overtakes ? log.visible : lastOf(group.log),
       marker,
-      receipts,
+      receipts: batch.receipts,
       writtenSlots,
       fieldExpiries: writeSet.fieldExpiries,
       waiting: executed,
       metNeed: undefined,
-    });
+    };
+    if (!overtakes) this.#batches = appendTo(this.#batches, logged);
+    else {
+      const count = countUpTo(this.#batches, log.visible);
+      this.#batches = this.#batches.toSpliced(count, 0, logged);
+    }
+  }
+
+  /**
+   * Whether a batch without an entry has seen nothing of the entries that are not visible yet. It
+   * then need not wait for them, which matters if their commits cross a long link.
+   */
+  #mayOvertake({ guard, reads, run }: Batch): boolean {
+    const { group, log } = this.#leader;
+    if (!group.commitsAcrossLink || guard.isLarge || run.wakeups !== undefined) return false;
+    if (Math.max(reads.highestPosition, reads.overlayPosition) > log.visible) return false;
+    if (run.executed.some(followsOtherBatch)) return false;
+    // A record may have released a key, which the batch could not have read otherwise.
+    const pending = group.log.entries.slice(countUpTo(group.log.entries, log.visible));
+    return pending.every(({ records }) => records === undefined) && run.executed.every(isOfClient);
   }
 
   #append(
@@ -144,11 +175,13 @@ export class LoggedBatches {
     return undefined;
   }
 
-  /** Delivers the results that are due. */
-  deliver(): void {
+  /** Delivers the results that are due. Returns whether their nodes wait for the last commit. */
+  deliver(): boolean {
     const oldest = this.#batches[0];
-    if (oldest === undefined || oldest.position > this.#leader.log.visible) return;
+    if (oldest === undefined || oldest.position > this.#leader.log.visible) return false;
+    this.#isCommitAwaited = false;
     this.#batches = this.#batches.filter(this.#advance);
+    return this.#isCommitAwaited;
   }
 
   /** Returns whether anything is left to do for the batch. */
@@ -200,12 +233,29 @@ export class LoggedBatches {
     const { context, group } = this.#leader;
     const need = awaitedCopiesOf(context.view, group, proposal);
     if (need === undefined || need === batch.metNeed) return true;
+    if (this.#leavesCopiesToHome(proposal, batch)) return true;
     if (!isMetByMajority(context.view, need, group)) {
       const members = membersWith(group.raft.leader as Leader, batch.position);
       const hasAll = members.length === group.id.members.length;
       if (!hasAll && !hasCopies(context.view, need, members)) return false;
     }
     batch.metNeed = need;
+    return true;
+  }
+
+  /**
+   * Whether the client's node waits for the copies in its data center (routing/home-checks.ts),
+   * and enough members there have logged the entry. Their marks are no copies, because a member
+   * may still skip the entry.
+   */
+  #leavesCopiesToHome(proposal: Proposal, { position }: LoggedBatch): boolean {
+    const { context, group } = this.#leader;
+    const { view } = context;
+    if (proposal.origin?.homeCheck?.epoch !== view.epoch) return false;
+    const need = entriesOf(proposal.result as Result) && homeCopiesOf(view, group, proposal);
+    const members = membersShowing(group.raft.leader as Leader, position);
+    if (need === undefined || !hasCopies(view, need, members)) return false;
+    this.#isCommitAwaited = true;
     return true;
   }
 
@@ -273,6 +323,14 @@ export class LoggedBatches {
 /** An entry has the position of its last write, or the next position if it has no write. */
 export function positionOfEntry(writes: EncodedWrites, group: Group): number {
   return Math.max(writes.position, lastOf(group.log) + 1);
+}
+
+/**
+ * Whether an earlier batch has an open command of the same client queue. That command runs again if
+ * its entry is lost, and the commands behind it must then run again too.
+ */
+function followsOtherBatch(proposal: Proposal, index: number, batch: readonly Proposal[]): boolean {
+  return batch[index - 1]?.queue !== proposal.queue && proposal.countEarlier() > 0;
 }
 
 function isOfOwnClient({ attempt, command }: Proposal): boolean {

@@ -28,6 +28,8 @@ interface Offer {
   readonly batch: Batch;
   readonly writes: EncodedWrites;
   readonly marker: Attempt;
+  /** The followers that have checked the batch before its offer. */
+  readonly checkers: readonly MemberIndex[];
   /** The empty entry that has taken the place of the offered entry. */
   withdrawal: LogEntry | undefined;
 }
@@ -43,20 +45,25 @@ export class Offers {
     this.#logged = logged;
   }
 
-  /** Counts a batch that has run, and returns whether the group is ready for its offer. */
+  /** Counts a batch that has run, and returns false while offers pause after a withdrawal. */
   admitBatch(): boolean {
-    if (this.#batchesToSkip > 0) {
-      this.#batchesToSkip -= 1;
-      return false;
-    }
+    if (this.#batchesToSkip === 0) return true;
+    this.#batchesToSkip -= 1;
+    return false;
+  }
+
+  /** Whether the group is ready for the offer of a batch that these followers have checked. */
+  isReady(checkers: readonly MemberIndex[]): boolean {
     const { context, group } = this.#leader;
     // A leader that cannot log the decision must resign, and cannot tell its clients the outcome.
     if (context.engine.isStalled || context.engine.state !== 'open') return false;
+    if (group.id.members.length !== 3 && !group.spansDataCenters) return false;
     // With one near follower, the commit would wait for its sync and then for the leader's.
-    return mayOffer(group.raft, group.view) && group.countLiveOthersNearby() !== 1;
+    if (checkers.length === 0 && group.countLiveOthersNearby() === 1) return false;
+    return mayOffer(group.raft, group.view, checkers);
   }
 
-  send(batch: Batch, check: EntryCheck): void {
+  send(batch: Batch, check: EntryCheck, checkers: readonly MemberIndex[]): void {
     assert(this.#offer === undefined, 'batches take turns');
     const { group, log } = this.#leader;
     const { executed, writeSet } = batch.run;
@@ -64,11 +71,11 @@ export class Offers {
     const { items, repeated } = writes;
     const marker = this.#leader.replies.newAttempt();
     const replies = encodeReplies(executed, { itemBytes: items.length, marker, writes });
-    this.#offer = { batch, writes, marker, withdrawal: undefined };
+    this.#offer = { batch, writes, marker, checkers, withdrawal: undefined };
     for (const proposal of executed) proposal.markLogged(proposal.hasWritten);
     const position = positionOfEntry(writes, group);
     batch.receipts.noteLogged(position);
-    log.offer({ position, items, replies, repeated }, check);
+    log.offer({ position, items, replies, repeated }, check, checkers);
   }
 
   /** `entry` is what the leader has logged. Without an acceptor, it withdraws the offer. */
@@ -83,9 +90,9 @@ export class Offers {
       this.#batchesToSkip = BATCHES_AFTER_WITHDRAWAL;
       return;
     }
-    const { batch, marker, writes } = offer;
+    const { batch, checkers, marker, writes } = offer;
     this.#offer = undefined;
-    batch.receipts.noteChecked([group.raft.self, acceptor]);
+    batch.receipts.noteChecked([group.raft.self, ...checkers, acceptor]);
     batch.markLogged();
     this.#logged.noteLogged(batch, writes, marker);
   }

@@ -11,7 +11,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { bytesOf } from '../../raft/log-state.ts';
 import type { Waiter } from '../blocking/wait-queue.ts';
 import type { Batch } from '../execution/batch.ts';

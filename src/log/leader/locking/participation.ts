@@ -10,6 +10,7 @@ import { assert } from '../../../base/assert.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { ERASED_TIME_RELEASE } from '../../../base/release.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { positionIn, termOf } from '../../../dynamo/causality/position.ts';
 import {
@@ -331,10 +332,14 @@ export class Participation implements OpenTransactions {
       const obstacle = holder === undefined ? 'moved' : unreachableHome ? 'undecided' : 'locked';
       return { obstacle, unreachableHome, object: NO_OBJECT, purgedTime: 0 };
     }
-    const object = encodeObject(record.written === undefined ? record.object! : record.toObject());
+    const known = record.written === undefined ? record.object! : record.toObject();
+    const object = encodeObject(known);
     const purgedTime = reads.purgedTimeOf(record);
     const waiters = run.describeWaiters(record.name);
-    return { obstacle: undefined, waiters, unreachableHome: undefined, object, purgedTime };
+    const key = { obstacle: undefined, waiters, unreachableHome: undefined, object, purgedTime };
+    const { context, writeTimes } = this.#leader;
+    if (known.siblings.length > 0 || !context.view.hasRelease(ERASED_TIME_RELEASE)) return key;
+    return { ...key, erasedTime: reads.erasedTimeOf(record, writeTimes) };
   }
 
   #executes(slot: Slot): boolean {

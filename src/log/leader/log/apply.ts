@@ -5,10 +5,9 @@
 // Invariant: only committed entries become objects. Whatever repair spreads is therefore final.
 
 import { sleep } from '../../../base/host/host.ts';
+import { DeferredItems } from '../../../dynamo/local-data/key-loads.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
-import { DeferredItems } from '../../../dynamo/replication/fast-path/key-loads.ts';
-import { FastPathCopies, ON_DISK } from '../../../dynamo/replication/replica/fast-path-copies.ts';
 import { isCorruption } from '../../../parts/storage/engine.ts';
 import { CommonSuffix, type Excerpt } from '../../../parts/storage/engine-key.ts';
 import type { Group } from './group.ts';
@@ -35,14 +34,12 @@ interface Step {
 
 export class Applier {
   readonly #context: LogContext;
-  readonly #copies: FastPathCopies;
   readonly #onPause: (group: Group) => void;
 
   /** `onPause` is called between the steps of a large entry. */
   constructor(context: LogContext, onPause: (group: Group) => void) {
     this.#onPause = onPause;
     this.#context = context;
-    this.#copies = new FastPathCopies(context, context.replica);
   }
 
   /**
@@ -78,17 +75,17 @@ export class Applier {
     excerpt: Excerpt | undefined,
     mayDefer: boolean,
   ): void {
-    const { view } = this.#context;
+    const { replica, view } = this.#context;
     const { key, value } = reader;
     // If the slot has moved away since, its new replicas have received the object from the leader.
     const isGone =
       view.epoch > step.epoch &&
       !view.holders(view.keyspace(key.keyspace), key.slot).includes(view.self);
     if (isGone) return;
-    const sequence = this.#copies.merge(key, value, excerpt);
-    if (sequence > 0) return;
+    const result = replica.tryMergeLogged(key, value, excerpt);
+    if (result === 'merged') return;
     const ownExcerpt = excerpt instanceof CommonSuffix ? excerpt : excerpt && { ...excerpt };
-    if (sequence === ON_DISK && mayDefer) {
+    if (result === 'on-disk' && mayDefer) {
       step.deferred ??= new DeferredItems(this.#context, key.keyspace);
       if (step.deferred.add(reader)) {
         step.excerpts.push(ownExcerpt);

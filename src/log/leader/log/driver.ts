@@ -9,11 +9,11 @@
 import { assert } from '../../../base/assert.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { termAt } from '../../../dynamo/causality/position.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
 import type { AppendRequest, LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
+import { callPeer, type PeerResponse } from '../../../dynamo/protocol/peers.ts';
 import type { SpaceUse } from '../../../parts/storage/engine-key.ts';
 import { hasUnsentMessages, NO_ITEMS } from '../../raft/leader.ts';
 import { bytesOf, lastOf } from '../../raft/log-state.ts';
@@ -32,6 +32,7 @@ import type {
 import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { AbridgedAppends } from './abridged-appends.ts';
 import { Applier } from './apply.ts';
+import { isFarAppend, shareAppends } from './far-appends.ts';
 import type { Candidacy, Group } from './group.ts';
 import { HolderWaits } from './holder-waits.ts';
 import type { LogContext } from './log-context.ts';
@@ -71,7 +72,7 @@ export class Driver {
     this.#context = context;
     this.#replies = replies;
     this.#applier = new Applier(context, (group) => this.step(group, { kind: 'apply-paused' }));
-    this.#holderWaits = new HolderWaits(context.replica.leases, (group) => {
+    this.#holderWaits = new HolderWaits(context.replica.leases, context.clock, (group) => {
       this.step(group, { kind: 'tick', pace: 'fast' });
     });
     this.appends = new AbridgedAppends(context);
@@ -100,10 +101,24 @@ export class Driver {
     group.raft = raft;
     if (first?.kind === 'persist') this.#context.rollback.shareSync();
     if (isSkipping) group.skipped = raft.applied;
+    if (raft.log !== log) this.#recordLoggedTime(group, lastOf(log));
     if (hasOtherMarks) this.#updateMarks(group, isSkipping);
     this.#holderWaits.follow(group);
     this.#schedule(group);
-    for (const action of actions) this.#perform(group, action);
+    let hasSentFar = false;
+    for (const action of actions) {
+      if (!isFarAppend(this.#context.view, action)) this.#perform(group, action);
+      else if (!hasSentFar) {
+        hasSentFar = true;
+        this.#sendFar(group, actions);
+      }
+    }
+  }
+
+  #recordLoggedTime(group: Group, lastBefore: number): void {
+    const { replica, view } = this.#context;
+    if (lastOf(group.log) <= lastBefore || !view.keyspace(group.id.keyspace).isLinearizable) return;
+    group.loggedTimes.recordAfter(lastBefore, replica.hybridClock.next());
   }
 
   #updateMarks(group: Group, isSkipping: boolean): void {
@@ -297,14 +312,33 @@ export class Driver {
       request: request.kind === 'log-append' ? this.appends.abridge(request, to) : request,
       budgetMs: requestMs + transferMs(bytes),
       endsOnSilence: request.kind === 'log-vote',
-      onResponse: (_, response) => {
-        const isReply = response.kind === 'log-voted' || response.kind === 'log-appended';
-        const reply = isReply ? response : undefined;
-        const input = { kind: 'response', sent, reply } as const;
-        if (isOpenOffer(group.raft, sent)) this.#decideOffer(group, input);
-        else this.#stepOrConcede(group, input);
-      },
+      onResponse: (_, response) => this.#takeResponse(group, sent, response),
     });
+  }
+
+  /** Sends the appends among the actions that go to other data centers. */
+  #sendFar(group: Group, actions: readonly Action[]): void {
+    const { peers, requestMs, view } = this.#context;
+    const far = actions.filter((action) => isFarAppend(view, action));
+    for (const { request, sends } of shareAppends(view, this.appends, far)) {
+      const members = sends.map(({ to }) => to);
+      peers.requestThrough(members, {
+        request,
+        budgetMs: requestMs + transferMs(bytesOf(request.entries)),
+        // A backlog that is repeated while it crosses a slow link would never arrive in time.
+        ...(request.check === undefined && { onOverdue: () => undefined }),
+        onResponse: (member, response) => {
+          this.#takeResponse(group, sends[members.indexOf(member)] as Send, response);
+        },
+      });
+    }
+  }
+
+  #takeResponse(group: Group, sent: Send, response: PeerResponse): void {
+    const isReply = response.kind === 'log-voted' || response.kind === 'log-appended';
+    const input = { kind: 'response', sent, reply: isReply ? response : undefined } as const;
+    if (isOpenOffer(group.raft, sent)) this.#decideOffer(group, input);
+    else this.#stepOrConcede(group, input);
   }
 
   /** The leader must log the decision. It waits for a stalled disk, and resigns if that fails. */

@@ -4,6 +4,7 @@
 // A group never changes its members. Slots move from one group to another instead (hand-over.ts).
 
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { areLocal } from '../../../dynamo/protocol/cluster-view.ts';
 import type { GroupId, LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
 import { type LogState, lastOf } from '../../raft/log-state.ts';
 import { isMajority, majorityOf, type Responses } from '../../raft/majority.ts';
@@ -15,6 +16,7 @@ import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import type { LogContext } from './log-context.ts';
 import type { RunningTransaction } from './log-counters.ts';
 import type { StoredLog } from './log-store.ts';
+import { WriteTimes } from './write-times.ts';
 
 /** A member refuses pre-votes for this long after it has heard from a live leader. */
 export const LOYALTY_MS = 250;
@@ -80,6 +82,8 @@ export class Group {
   skipped: number;
   /** The last position for whose commit this node has asked the leader. */
   requested = 0;
+  /** In a linearizable keyspace, when this node has logged or skipped each position. */
+  readonly loggedTimes = new WriteTimes();
   /** The members as gossip reports them. Unlike in `view`, a silent member is alive here. */
   readonly #membership: LogContext['view'];
 
@@ -137,6 +141,21 @@ export class Group {
     return liveOthersOf(this.raft, this.view);
   }
 
+  /** Whether any member is in another data center than this node. */
+  get spansDataCenters(): boolean {
+    return !areLocal(this.#membership, this.id.members);
+  }
+
+  /** Whether a leader on this node needs another data center for a commit. */
+  get commitsAcrossLink(): boolean {
+    return this.spansDataCenters && 1 + this.countLiveOthersNearby() < this.majority;
+  }
+
+  /** Returns the members of liveOthers() that are in this node's data center. */
+  liveOthersNearby(): MemberIndex[] {
+    return this.liveOthers().filter((member) => !this.view.isFar?.(member));
+  }
+
   /** Returns how many of liveOthers() are in this node's data center. */
   countLiveOthersNearby(): number {
     const cluster = this.#membership;
@@ -161,6 +180,11 @@ function createView({ clock, logs, replica, view }: LogContext, group: Group): V
   return {
     isPresent: (member) => view.isPresent(member),
     isAlive: (member) => view.isAlive(member) && !view.isSilent(member),
+    areFarNeighbours: (one, other) => {
+      const there = view.dataCenterOf(one);
+      return there !== view.dataCenterOf(view.self) && there === view.dataCenterOf(other);
+    },
+    isFar: (member) => view.dataCenterOf(member) !== view.dataCenterOf(view.self),
     rejectsWrites: (member) => view.rejectsWrites(member),
     retainedAfter: (position, member) => group.leadership?.retainedAfter(position, member),
     get expectsEntry() {

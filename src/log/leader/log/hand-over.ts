@@ -14,6 +14,7 @@
 import { ByteWriter } from '../../../base/bytes.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { lastPositionOf, termOf } from '../../../dynamo/causality/position.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
@@ -21,11 +22,10 @@ import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { Barrier } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
 import {
+  countAlive,
   countsTowardClause,
   defaultRequirement,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
-import { countAlive } from '../../../dynamo/replication/quorum/located-key.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
@@ -124,7 +124,10 @@ export class HandOver {
         const current = this.#groups.ofSlot(number, slot);
         if (own.has(current) && !found.has(current)) found.set(current, new Set());
         if (own.has(other) && view.ledSince(keyspace, slot) > 0) {
-          found.set(other, (found.get(other) ?? new Set<Group>()).add(current));
+          const successors = found.get(other) ?? new Set<Group>();
+          // A group whose members are all lost passes no barrier, and executes no command.
+          if (current.id.members.some((member) => view.isPresent(member))) successors.add(current);
+          found.set(other, successors);
         }
         return false;
       });

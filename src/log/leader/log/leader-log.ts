@@ -4,11 +4,12 @@
 // once its records have ended or are also in a later entry (record-repeater.ts).
 
 import { KvorumError } from '../../../base/errors.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { termOf } from '../../../dynamo/causality/position.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { sizeOfCommitPart } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { EntryCheck, LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
 import type { LogPositions } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import type { SpaceUse } from '../../../parts/storage/engine-key.ts';
 import { findOpenRecords, findSettleLimit } from '../../commit/open-records.ts';
 import { mayExecute } from '../../raft/leader.ts';
@@ -76,8 +77,13 @@ export class LeaderLog {
   }
 
   /** Offers an entry (raft/offer.ts). */
-  offer(content: Omit<LogEntry, 'epoch'>, check: EntryCheck): void {
-    this.#driver.step(this.#group, { kind: 'offer', entry: this.#beginEntry(content), check });
+  offer(
+    content: Omit<LogEntry, 'epoch'>,
+    check: EntryCheck,
+    checkers: readonly MemberIndex[],
+  ): void {
+    const entry = this.#beginEntry(content);
+    this.#driver.step(this.#group, { kind: 'offer', entry, check, checkers });
   }
 
   #beginEntry(content: Omit<LogEntry, 'epoch'>): LogEntry {

@@ -22,6 +22,12 @@ import { ByteReader, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { appendTo } from '../../../base/lists/short-lists.ts';
+import type {
+  NodeEngine,
+  RecordChange,
+  RecordKey,
+  RecordPut,
+} from '../../../dynamo/local-data/node-engine.ts';
 import { readKeyspace, readMany } from '../../../dynamo/protocol/field-codec.ts';
 import { readGroupId, writeGroupId } from '../../../dynamo/protocol/group-id.ts';
 import { PURGE_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
@@ -37,12 +43,9 @@ import {
   fillIn,
   viewValue,
 } from '../../../dynamo/protocol/messages/repeated-values.ts';
-import type { Engine, Entry } from '../../../parts/storage/engine.ts';
+import type { Entry } from '../../../parts/storage/engine.ts';
 import {
-  type Change,
   CommonSuffix,
-  type EngineKey,
-  type Put,
   type SharedPart,
   SharedValue,
   type SpaceUse,
@@ -67,7 +70,7 @@ export const LOG_SLOT = 0 as Slot;
 const SCRATCH_BYTES_MAX = 1024 * 1024;
 /** Holds the values of one call of save(), until the engine has copied them. */
 const scratch = new ByteWriter();
-const NO_PUTS: readonly Put[] = [];
+const NO_PUTS: readonly RecordPut[] = [];
 
 export interface StoredLog {
   readonly id: GroupId;
@@ -88,7 +91,7 @@ interface PlacedEntry {
 /** Where the engine has the items of an entry, which are abridged if it repeats values. */
 export interface StoredItems extends SharedPart {
   /** The records of these values. */
-  readonly values: readonly EngineKey[];
+  readonly values: readonly RecordKey[];
 }
 
 export class LogStore {
@@ -99,7 +102,7 @@ export class LogStore {
   /** Whether a search has found no intent in the directory (node/intent-upgrade.ts). */
   isFreeOfIntents = false;
   readonly retention: Retention;
-  readonly #engine: Engine;
+  readonly #engine: NodeEngine;
   readonly #storedItems = new WeakMap<LogEntry, StoredItems>();
   readonly #logs = new Map<string, StoredLog>();
   /** Maps a keyspace to the term up to which this node elects no leader in it. */
@@ -108,7 +111,7 @@ export class LogStore {
   /** The entry that load() has read last, and the number of its values that have followed. */
   #loading: { readonly key: Buffer; readonly entry: LogEntry; valueCount: number } | undefined;
 
-  constructor(engine: Engine) {
+  constructor(engine: NodeEngine) {
     this.#engine = engine;
     this.retention = new Retention(engine.memory);
     // The first run of a new directory may have crashed before it stored this flag, or anything
@@ -176,7 +179,7 @@ export class LogStore {
     if (next === log.state) return;
     const cells = assignCells(log.cells, next.entries);
     scratch.clear();
-    let changes: Change[] = [
+    let changes: RecordChange[] = [
       putOf(log.keys.header, encodeHeader(scratch, next), log.state === EMPTY_LOG),
     ];
     for (let cell = 0; cell < Math.max(cells.length, log.cells.length); cell++) {
@@ -200,7 +203,7 @@ export class LogStore {
   }
 
   /** Returns the list to use from then on; see appendTo(). */
-  #appendPuts(changes: Change[], placed: PlacedEntry): Change[] {
+  #appendPuts(changes: RecordChange[], placed: PlacedEntry): RecordChange[] {
     const { log, cell, entry } = placed;
     assert(entry.omitted === undefined, 'a log has only complete entries');
     const stored = abridge(entry);
@@ -271,7 +274,7 @@ export class LogStore {
   }
 
   /** Returns all records, so that they can be rewritten. */
-  records(): Put[] {
+  records(): RecordPut[] {
     const logs = [...this.#logs.values()].filter(({ state }) => state !== EMPTY_LOG);
     const puts = logs.flatMap((log) => [
       putOf(log.keys.header, encodeHeader(new ByteWriter(40), log.state), true),
@@ -294,7 +297,7 @@ export class LogStore {
     readMany(r, () => this.raiseFence(readKeyspace(r), r.varint()));
   }
 
-  #nodePut(isFirst: boolean): Put {
+  #nodePut(isFirst: boolean): RecordPut {
     const w = new ByteWriter(32);
     w.u8(
       (this.isFreeOfIntents ? IS_FREE_OF_INTENTS : 0) |
@@ -311,7 +314,7 @@ export class LogStore {
 }
 
 /** Whether a release after 0.1.0 has stored the flags. Rejects with the errors of Engine.get. */
-export async function hasNodeRecordAfterFirstRelease(engine: Engine): Promise<boolean> {
+export async function hasNodeRecordAfterFirstRelease(engine: NodeEngine): Promise<boolean> {
   const key = Buffer.of(NODE);
   const stored = await engine.get({ keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key });
   return stored !== undefined && (stored.value.readUInt8() & IS_FROM_FIRST_RELEASE) === 0;
@@ -371,16 +374,16 @@ function writerFor(entry: LogEntry): ByteWriter {
   return new ByteWriter(bytesOfEntry(entry) + 32);
 }
 
-function putOf(key: Buffer, value: Buffer, isFirst: boolean, shared?: SharedValue): Put {
+function putOf(key: Buffer, value: Buffer, isFirst: boolean, shared?: SharedValue): RecordPut {
   const growth = isFirst ? 1 : 0;
   return { kind: 'put', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, value, growth, shared };
 }
 
-function removalOf(key: Buffer): Change {
+function removalOf(key: Buffer): RecordChange {
   return { kind: 'removal', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, growth: -1 };
 }
 
-function listValuePuts({ log, cell, entry }: PlacedEntry): readonly Put[] {
+function listValuePuts({ log, cell, entry }: PlacedEntry): readonly RecordPut[] {
   if (entry.repeated === undefined) return NO_PUTS;
   return entry.repeated.map((value, index) => {
     const copy = { keyspace: log.id.keyspace, slot: value.slot, key: value.key };

@@ -4,9 +4,9 @@
 import { KvorumError } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
 import type { GroupState } from '../../../dynamo/protocol/messages/log-messages.ts';
 import type { Reply } from '../../../dynamo/protocol/messages/messages.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import { reportOf } from '../../raft/trust.ts';
 import type { Driver } from './driver.ts';

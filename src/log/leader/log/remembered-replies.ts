@@ -10,6 +10,7 @@
 // complete.
 
 import { ByteReader } from '../../../base/bytes.ts';
+import { shortenByDrift } from '../../../base/host/clock-drift.ts';
 import type { Clock } from '../../../base/host/host.ts';
 import { Slabs } from '../../../base/slabs.ts';
 import type { ReplyLookup } from '../../../dynamo/protocol/messages/log-commands.ts';
@@ -19,8 +20,6 @@ const REMEMBERED_MS = 30_000;
 const REMEMBERED_BYTES_MAX = 16 * 1024 * 1024;
 /** The memory that the replies of one entry take in addition to their bytes. */
 const OVERHEAD_BYTES = 200;
-/** Two monotonic clocks agree on a duration to within this factor. */
-export const DRIFT_FACTOR = 1.001;
 const NO_RESULT = Buffer.alloc(0);
 
 /** One transmission of a command to its leader, which is executed at most once. */
@@ -105,7 +104,7 @@ export class RememberedReplies {
   /** For how long this node has remembered every reply. */
   get completeMs(): number {
     const ms = this.#clock.monotonicMs() - Math.max(this.#missedMs, this.#forgottenMs);
-    return Math.min(Math.floor(ms / DRIFT_FACTOR), Number.MAX_SAFE_INTEGER);
+    return Math.min(Math.floor(shortenByDrift(ms)), Number.MAX_SAFE_INTEGER);
   }
 
   /** Returns the encoded result of each attempt, which is empty if none is remembered. */

@@ -7,6 +7,7 @@ import type { Slot } from '../../../base/ids.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { visibleSiblings } from '../../../dynamo/objects/expiring-head.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import {
   type Chunk,
@@ -16,7 +17,6 @@ import {
 } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import type { Copy, Load } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { ANCHOR } from '../../../dynamo/protocol/page-keys.ts';
-import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import {
   type CollectionId,
   decodeEnvelope,

@@ -3,8 +3,8 @@
 // commands agree on it, and a later leader with a slower clock cannot undo it.
 
 import type { Slot } from '../../../base/ids.ts';
+import { expiringHeadOf } from '../../../dynamo/objects/expiring-head.ts';
 import type { FieldExpiry } from '../../../dynamo/protocol/execution.ts';
-import { expiringHeadOf } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
 import {
   decodeValue,

@@ -8,14 +8,14 @@ import { OWNER, TestServer } from '../../../../test/support/storage/test-engine.
 import { KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { BackgroundBudget } from '../../../dynamo/admission/background-budget.ts';
+import { NO_DEMAND } from '../../../dynamo/admission/client-weight.ts';
 import { actorOf } from '../../../dynamo/causality/dot.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { type PageCommand, SWEEP_STATES } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { ANCHOR, pageKey } from '../../../dynamo/protocol/page-keys.ts';
-import { BackgroundBudget } from '../../../dynamo/replication/load/background-budget.ts';
-import { NO_DEMAND } from '../../../dynamo/replication/load/client-weight.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { encodeEnvelope } from '../../../parts/datatypes/envelope.ts';
 import type { Engine, ScanLimits, ScanRange } from '../../../parts/storage/engine.ts';

@@ -20,6 +20,7 @@ import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { isStub } from '../../../dynamo/causality/stub.ts';
+import { PAGE_MARK } from '../../../dynamo/local-data/entry-marks.ts';
 import type { KeyAt, SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import {
   type RunOnPages,
@@ -38,8 +39,7 @@ import {
   pageKey,
 } from '../../../dynamo/protocol/page-keys.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { PageListener } from '../../../dynamo/replication/replica/copy-writer.ts';
-import { PAGE_MARK } from '../../../dynamo/replication/replica/entry-marks.ts';
+import type { PageListener } from '../../../dynamo/replication/replica/copy-observers.ts';
 import { type CollectionId, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 import type { ScanLimits } from '../../../parts/storage/engine.ts';

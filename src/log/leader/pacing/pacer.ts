@@ -40,12 +40,16 @@ export const LINGER_MS_MAX = WAVE_MS_MAX / 2;
 const LARGE_BATCH_MS = 8;
 /** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
+/** The limit if a commit crosses a long link, so that commands do not wait for earlier commits. */
+const FAR_UNCOMMITTED_MAX = 64;
 
 export interface PacedLeader {
   /** The number of its entries that are not committed yet. */
   readonly uncommittedCount: number;
   /** Whether a commit needs no other data center. */
   readonly hasMajorityNearby: boolean;
+  /** Whether the group spans data centers, and a commit needs another data center. */
+  readonly commitsAcrossLink?: boolean;
   /** Begins a batch if there is one. The leader calls finish() when it has nothing under way. */
   beginBatch(): void;
 }
@@ -106,7 +110,10 @@ export class Pacer {
   request(pace: Pace): void {
     const { joinsWaves, leader, state } = pace;
     if (state === 'scheduled') return;
-    if (leader.uncommittedCount >= (joinsWaves ? 1 : UNCOMMITTED_MAX)) return;
+    const { uncommittedCount } = leader;
+    if (uncommittedCount >= (joinsWaves ? 1 : UNCOMMITTED_MAX)) {
+      if (uncommittedCount >= FAR_UNCOMMITTED_MAX || !leader.commitsAcrossLink) return;
+    }
     this.finish(pace);
     pace.state = 'scheduled';
     if (!joinsWaves) {

@@ -3,6 +3,7 @@
 // repeats a refused request, and looks up the answer to a lost deciding request.
 
 import type { Slot } from '../../../base/ids.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import { COMMIT_REPLY, decodeWith } from '../../../dynamo/protocol/messages/commit-codec.ts';
 import {
@@ -14,7 +15,6 @@ import {
 } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { Command, CommitCommand } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { WriteReceipt } from '../../../dynamo/protocol/request.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Call, Procedure, Response } from '../../commit/coordinator.ts';
 import { termOfGrant } from '../../commit/participant.ts';

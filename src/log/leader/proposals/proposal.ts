@@ -18,6 +18,7 @@ import type { Command, Result, Wait } from '../../../dynamo/protocol/messages/lo
 import { BACKGROUND, type Issuer } from '../../../dynamo/protocol/write-guard.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
+import type { HomeCheck } from './home-check.ts';
 import type { Lease } from './wait-leases.ts';
 
 /** The additional time of a large proposal. It exceeds the highest time limit of a script. */
@@ -51,6 +52,10 @@ export interface Origin {
   /** The highest term in which the proposal may be executed. */
   readonly termMax: number;
   readonly issuer: Issuer;
+  /** The check of the client's node, which then also waits for the copies in its data center. */
+  readonly homeCheck?: HomeCheck | undefined;
+  /** The leader's own check of the client's data center, if the first check has not sufficed. */
+  repeatedCheck?: HomeCheck | undefined;
 }
 
 /**

@@ -4,8 +4,10 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import {
+  type Clause,
   countsTowardClause,
   defaultRequirement,
+  isMet,
   type QuorumRequirement,
   requirementOf,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
@@ -25,6 +27,20 @@ export function awaitedCopiesOf(
   const { command } = proposal;
   const isVote = command.kind === 'commit' && command.request.kind === 'prepare';
   return isVote ? undefined : requiredCopiesOf(view, group, proposal);
+}
+
+/** Like awaitedCopiesOf(), but only if the copies are those in the client's data center. */
+export function homeCopiesOf(
+  view: ClusterView,
+  group: Group,
+  proposal: Proposal,
+): QuorumRequirement | undefined {
+  const need = awaitedCopiesOf(view, group, proposal);
+  return need && isWithinDataCenter(need, proposal.home) ? need : undefined;
+}
+
+export function isWithinDataCenter(need: QuorumRequirement, dataCenter: string): boolean {
+  return need.length === 1 && need[0]?.dataCenter === dataCenter;
 }
 
 /** Returns the copies that the proposal's client wants, or undefined if a majority must do. */
@@ -70,15 +86,12 @@ export function hasCopies(
   need: QuorumRequirement,
   members: readonly MemberIndex[],
 ): boolean {
-  for (const clause of need) if (countInClause(view, clause, members) < clause.needed) return false;
+  const count = (clause: Clause) => countInClause(view, clause, members);
+  for (const clause of need) if (!isMet(clause, count)) return false;
   return true;
 }
 
-function countInClause(
-  view: ClusterView,
-  clause: QuorumRequirement[number],
-  members: readonly MemberIndex[],
-): number {
+function countInClause(view: ClusterView, clause: Clause, members: readonly MemberIndex[]): number {
   let count = 0;
   for (const member of members) if (countsTowardClause(clause, view, member)) count += 1;
   return count;

@@ -3,8 +3,8 @@
 // The request is a check (check.ts) without keys and without a term.
 
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
 import type { CheckReply } from '../../../dynamo/protocol/messages/log-messages.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Group } from '../log/group.ts';
 

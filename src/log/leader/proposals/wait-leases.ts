@@ -10,8 +10,8 @@
 
 import type { Timer } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { LeaderClocks } from '../../../dynamo/protocol/leader-clocks.ts';
 import type { RenewReply, RenewRequest } from '../../../dynamo/protocol/messages/log-messages.ts';
-import type { LeaderClocks } from '../../../dynamo/replication/quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 

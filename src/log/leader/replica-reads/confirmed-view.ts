@@ -15,9 +15,9 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { SlotSet } from '../../../base/slot-set.ts';
 import type { PlainObject } from '../../../dynamo/causality/plain-object.ts';
+import { isStillLive } from '../../../dynamo/objects/expiry-rules.ts';
 import type { KeyView } from '../../../dynamo/protocol/execution.ts';
 import type { ReplicaView } from '../../../dynamo/protocol/replica-reads.ts';
-import { isStillLive } from '../../../dynamo/replication/fast-path/reads/outcomes.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { PAGE_SIZES } from '../../../parts/datatypes/tree/pages.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
@@ -249,11 +249,15 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     this.#onFinished?.();
   }
 
-  /** A response may have revealed an expiry, a later topology, or that this disk is old. */
+  /**
+   * A response may have revealed an expiry, a later topology, or that this disk is old. A
+   * revocation may have revealed a pause of this machine, so that the copies are of two instants.
+   */
   #hasLostPremises(): boolean {
     const { rebuild, view } = this.#dependencies.context;
     const { expiresAt } = this.#keys;
     if (expiresAt !== 0 && !isStillLive(expiresAt, view.wallMs())) return true;
+    if (this.confirmedCount > 0 && this.#own?.hasLostLease) return true;
     if (view.isBehind || view.epoch !== this.#epoch) return true;
     return this.#own !== undefined && rebuild.slotsIn(this.#keyspace) !== this.#rebuilding;
   }

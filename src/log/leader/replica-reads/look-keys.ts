@@ -13,6 +13,7 @@ import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { positionIn } from '../../../dynamo/causality/position.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { earlierExpiry, isStillLive } from '../../../dynamo/objects/expiry-rules.ts';
 import type { KeyView, StoredPages } from '../../../dynamo/protocol/execution.ts';
 import {
   ANCHOR,
@@ -20,10 +21,6 @@ import {
   type PageAt,
   writePageKey,
 } from '../../../dynamo/protocol/page-keys.ts';
-import {
-  earlierExpiry,
-  isStillLive,
-} from '../../../dynamo/replication/fast-path/reads/outcomes.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import {
   type CollectionId,

@@ -1,7 +1,7 @@
 // What a view (confirmed-view.ts) needs from the local replica and from remote replicas.
 
+import type { Meters } from '../../../dynamo/admission/request-meter.ts';
 import type { PlainObject } from '../../../dynamo/causality/plain-object.ts';
-import type { Meters } from '../../../dynamo/replication/fast-path/batch-dependencies.ts';
 import type { FastPath } from '../../../dynamo/replication/fast-path/fast-path.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';

@@ -6,15 +6,16 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import { LOG } from '../../../dynamo/causality/position.ts';
+import { KeyLoads } from '../../../dynamo/local-data/key-loads.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
-import { KeyLoads } from '../../../dynamo/replication/fast-path/key-loads.ts';
 import type { Fallback, Reader } from '../../../dynamo/replication/fast-path/reads/client-read.ts';
 import {
   mayAnswerAloneFor,
   mayVouchFor,
 } from '../../../dynamo/replication/fast-path/reads/vouching.ts';
+import type { HeldLease } from '../../../dynamo/replication/replica/leases/held-lease.ts';
 import { KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
 import type { Stored } from '../../../parts/storage/engine-key.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
@@ -46,6 +47,7 @@ export class OwnCopies implements LookSource, Reader<number> {
   /** The versions that this look has read, and the index of the read for each version. */
   #versions: BatchItems | undefined;
   #indexes: number[] = [];
+  readonly #leases: HeldLease[] = [];
   #pending: PendingCopy[] | undefined;
   #largeObjects: Map<string, Stored> | undefined;
 
@@ -114,7 +116,13 @@ export class OwnCopies implements LookSource, Reader<number> {
     }
   }
 
+  /** Whether a lease that has proven a copy of the last look has ended since. */
+  get hasLostLease(): boolean {
+    return this.#leases.some(({ hasEnded }) => hasEnded);
+  }
+
   confirmAll(): void {
+    this.#leases.length = 0;
     this.#largeObjects = undefined;
     if (this.#versions === undefined) return;
     const { context, plain } = this.#dependencies;
@@ -123,7 +131,11 @@ export class OwnCopies implements LookSource, Reader<number> {
     for (const item = new ItemReader(this.#keyspace, this.#versions.view()); item.next(); ) {
       const group = plain.sets.setOf(rules, item.key)?.lease;
       if (group !== undefined && !isPageSpan(item.key)) group.reads.count += 1;
-      if (group?.held && mayAnswerAloneFor(context, group.held, item.key, found)) continue;
+      const lease = group?.held;
+      if (lease !== undefined && mayAnswerAloneFor(context, lease, item.key, found)) {
+        if (!this.#leases.includes(lease)) this.#leases.push(lease);
+        continue;
+      }
       const index = this.#indexes[item.index] as number;
       this.#progress.beginRequest();
       plain.localReads.compare(item, this.#sequence, this, index);

@@ -1,10 +1,10 @@
 // What the reads without a leader share on one node (protocol/replica-reads.ts).
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { GrowingEdits } from '../../../dynamo/admission/growing-edits.ts';
+import type { Meters } from '../../../dynamo/admission/request-meter.ts';
 import type { ReplicaReads, ReplicaView } from '../../../dynamo/protocol/replica-reads.ts';
-import type { Meters } from '../../../dynamo/replication/fast-path/batch-dependencies.ts';
 import type { FastPath } from '../../../dynamo/replication/fast-path/fast-path.ts';
-import { GrowingEdits } from '../../../dynamo/replication/quorum/growing-edits.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { ConfirmedView } from './confirmed-view.ts';
 import { allowsLooks } from './look-conditions.ts';

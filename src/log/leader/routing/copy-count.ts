@@ -3,21 +3,28 @@
 // remaining members how far they have applied the log. That needs no leader, and
 // costs nothing until a client asks.
 //
+// The node of a far client counts the copies in its own data center in the same way, before it
+// replies (home-checks.ts).
+//
 // A member has the write if it has durably applied its last entry, and has skipped none of them.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
 import type { CopyCountRequest } from '../../../dynamo/protocol/execution.ts';
 import type { AppliedReply, EntryRange } from '../../../dynamo/protocol/messages/log-messages.ts';
+import { callPeer } from '../../../dynamo/protocol/peers.ts';
+import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
+import { hasCopies } from '../proposals/required-copies.ts';
 
 /** The pause before a member that is behind is asked again. It doubles each time. */
 const PAUSE_MS = { first: 1, max: 64 };
+/** If the near members take longer than this, far members are asked too, where they can help. */
+const HEDGE_MS = 50;
 
 interface CopyCountDependencies {
   readonly context: ReplicationContext;
@@ -48,6 +55,46 @@ export function countCopies(
   });
   Promise.all(asking).then(end, reject);
   return promise;
+}
+
+interface HomeWait {
+  readonly entries: EntryRange;
+  readonly need: QuorumRequirement;
+  /** A monotonic time. */
+  readonly deadlineMs: number;
+}
+
+/** Resolves with whether the members that have the entries meet the requirement in time. */
+export async function awaitHomeCopies(
+  dependencies: CopyCountDependencies,
+  { deadlineMs, entries, need }: HomeWait,
+): Promise<boolean> {
+  const { clock, view } = dependencies.context;
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  const holders: MemberIndex[] = [];
+  let isOver = false;
+  const follow = async (member: MemberIndex) => {
+    // A member that has just restarted, or that was silent for a moment, is asked again.
+    while (!isOver && !(await awaitCopy(dependencies, { member, entries }, () => isOver))) {
+      await sleep(clock, PAUSE_MS.max);
+    }
+    if (isOver) return;
+    holders.push(member);
+    if (hasCopies(view, need, holders)) resolve(true);
+  };
+  const isNear = (member: MemberIndex) =>
+    view.dataCenterOf(member) === view.dataCenterOf(view.self);
+  const { members } = entries.group;
+  const far = members.filter((member) => !isNear(member));
+  const timers = [clock.after(deadlineMs - clock.monotonicMs(), () => resolve(false))];
+  for (const member of members.filter(isNear)) void follow(member);
+  if (need.some(({ orMajority }) => orMajority !== undefined)) {
+    timers.push(clock.after(HEDGE_MS, () => void Promise.all(far.map(follow))));
+  }
+  const isMet = await promise;
+  isOver = true;
+  for (const timer of timers) timer.cancel();
+  return isMet;
 }
 
 /** Resolves with false if the member is not going to apply the entries soon. */
@@ -90,8 +137,13 @@ export async function reportApplied(
   { context: { engine, replica }, driver }: Omit<CopyCountDependencies, 'groups'>,
   group: Group,
 ): Promise<AppliedReply> {
-  driver.requestCommit(group);
-  await replica.marks.whenGroupApplied(group);
+  const leader = group.liveLeader();
+  // Behind a long link, the latest entries may be a round trip from their commits. The sender asks
+  // again instead of waiting for them.
+  if (leader === undefined || !group.view.isFar?.(leader)) {
+    driver.requestCommit(group);
+    await replica.marks.whenGroupApplied(group);
+  }
   const {
     raft: { applied },
     skipped,

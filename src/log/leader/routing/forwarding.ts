@@ -6,30 +6,37 @@
 // the leader can run them. They also keep their order across messages.
 
 import { KvorumError } from '../../../base/errors.ts';
+import { lengthenByDrift } from '../../../base/host/clock-drift.ts';
+import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { lastPositionOf } from '../../../dynamo/causality/position.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
+import type { LeaderClocks } from '../../../dynamo/protocol/leader-clocks.ts';
 import {
   type Command,
   decodeResults,
   encodeCommands,
   encodeResults,
+  entriesOf,
   type Result,
 } from '../../../dynamo/protocol/messages/log-commands.ts';
-import type { ExecuteReply } from '../../../dynamo/protocol/messages/log-messages.ts';
+import type { EntryRange, ExecuteReply } from '../../../dynamo/protocol/messages/log-messages.ts';
 import type { Reply, Request } from '../../../dynamo/protocol/messages/messages.ts';
+import { callPeer, type PeerResponse, TRANSIT_GRACE_MS } from '../../../dynamo/protocol/peers.ts';
+import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
 import { cutoffToSend } from '../../../dynamo/protocol/write-guard.ts';
-import { transferMs } from '../../../dynamo/replication/load/admission.ts';
-import { GRACE_MS } from '../../../dynamo/replication/quorum/forwarder.ts';
-import type { LeaderClocks } from '../../../dynamo/replication/quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
+import type { Groups } from '../log/groups.ts';
 import type { PassBarrier } from '../log/hand-over.ts';
-import { type Attempt, DRIFT_FACTOR, type RememberedReplies } from '../log/remembered-replies.ts';
+import type { Attempt, RememberedReplies } from '../log/remembered-replies.ts';
+import type { HomeCheck } from '../proposals/home-check.ts';
 import { type Proposal, type ProposalQueue, waitOf } from '../proposals/proposal.ts';
 import type { ReplyFinder } from '../proposals/reply-lookup.ts';
+import { homeCopiesOf } from '../proposals/required-copies.ts';
 import { type HeldAttempt, Lease, LeaseRenewer, leaseMs } from '../proposals/wait-leases.ts';
+import { awaitHomeCopies } from './copy-count.ts';
+import { listCheckedKeys } from './home-checks.ts';
 import type { Leaders } from './leaders.ts';
 
 /** Results are sent in parts of this size. */
@@ -41,10 +48,17 @@ interface ForwardingDependencies {
   readonly context: ReplicationContext;
   readonly clocks: LeaderClocks;
   readonly driver: Driver;
+  readonly groups: Groups;
   readonly leaders: Leaders;
   readonly pass: PassBarrier;
   readonly replyFinder: ReplyFinder;
   readonly replies: RememberedReplies;
+}
+
+export interface Message {
+  readonly proposals: readonly Proposal[];
+  /** See home-checks.ts. It may have further keys. */
+  readonly homeCheck?: HomeCheck | undefined;
 }
 
 interface SentProposal {
@@ -74,7 +88,8 @@ export class Forwarding {
    * Sends proposals of one group, whose client queues must not interleave. Every proposal ends or
    * is refused.
    */
-  async send(group: Group, member: MemberIndex, proposals: readonly Proposal[]): Promise<void> {
+  async send(group: Group, member: MemberIndex, message: Message): Promise<void> {
+    const { homeCheck, proposals } = message;
     const { clocks, context, leaders, replyFinder, replies } = this.#dependencies;
     const { isLinearizable } = context.view.keyspace(group.id.keyspace);
     const termMax = isLinearizable ? group.term : Infinity;
@@ -82,7 +97,8 @@ export class Forwarding {
       proposal.markSent();
       return { proposal, attempt: proposal.attempt ?? replies.newAttempt() };
     });
-    const response = await this.#request(group, member, sent, termMax);
+    const needs = homeCheck && proposals.map((each) => homeCopiesOf(context.view, group, each));
+    const response = await this.#request(group, member, sent, { termMax, homeCheck });
     // A node that relays leaves the reply look-up to the client's node.
     const lookUp = async (lost: readonly SentProposal[]) => {
       const own = lost.filter(({ proposal }) => proposal.attempt === undefined);
@@ -94,9 +110,11 @@ export class Forwarding {
     if (response.kind === 'log-executed' && results && results.length === proposals.length) {
       this.#learn(group, member, response);
       if (results.some(({ kind }) => kind === 'refused' || kind === 'late')) clocks.refresh(member);
+      const uncopied = needs && (await this.#awaitHomeCopies(proposals, needs, results));
       for (let index = 0; index < results.length; index++) {
         const result = results[index] as Result;
-        if (result.kind === 'refused') proposals[index]?.refuse();
+        if (uncopied?.has(result)) proposals[index]?.finish({ kind: 'unknown' });
+        else if (result.kind === 'refused') proposals[index]?.refuse();
         else if (result.kind === 'large') proposals[index]?.refuseAsLarge();
         else if (result.kind !== 'unknown') proposals[index]?.finish(result);
       }
@@ -117,7 +135,35 @@ export class Forwarding {
     }
   }
 
-  #request(group: Group, member: MemberIndex, sent: readonly SentProposal[], termMax: number) {
+  /**
+   * Waits until this node's data center has the writes. Returns the results of the writes that do
+   * not get there in time. `needs` has the copies that the leader may have left to this node.
+   */
+  async #awaitHomeCopies(
+    proposals: readonly Proposal[],
+    needs: readonly (QuorumRequirement | undefined)[],
+    results: readonly Result[],
+  ): Promise<ReadonlySet<Result> | undefined> {
+    const written = results.filter((result, index) => needs[index] && entriesOf(result));
+    if (written.length === 0) return undefined;
+    const ranges = written.map((result) => entriesOf(result) as EntryRange);
+    const entries = {
+      group: (ranges[0] as EntryRange).group,
+      previous: ranges.reduce((min, { previous }) => Math.min(min, previous), Infinity),
+      last: ranges.reduce((max, { last }) => Math.max(max, last), 0),
+    };
+    const need = needs.find((each) => each !== undefined) as QuorumRequirement;
+    const deadlineMs = proposals.reduce((latest, each) => Math.max(latest, each.deadlineMs), 0);
+    const wait = { entries, need, deadlineMs: deadlineMs + TRANSIT_GRACE_MS };
+    return (await awaitHomeCopies(this.#dependencies, wait)) ? undefined : new Set(written);
+  }
+
+  #request(
+    group: Group,
+    member: MemberIndex,
+    sent: readonly SentProposal[],
+    { homeCheck, termMax }: { readonly termMax: number } & Pick<Message, 'homeCheck'>,
+  ) {
     const { clocks, context } = this.#dependencies;
     const sentMs = context.clock.monotonicMs();
     let stream = 0;
@@ -128,11 +174,15 @@ export class Forwarding {
     const waiter = sent[0] as SentProposal;
     const isHeld =
       waitOf(waiter.proposal)?.isHeld === true && waiter.proposal.attempt === undefined;
+    const forwardedCheck = homeCheck?.encode(
+      listCheckedKeys(sent.map(({ proposal }) => proposal)),
+      Math.ceil(lengthenByDrift(sentMs - homeCheck.beganMs)),
+    );
     const commands = encodeCommands(
-      sent.map(({ proposal, attempt: first }) => {
+      sent.map(({ proposal, attempt: first }, index) => {
         const { home, isLarge, queue: own } = proposal;
         const command = isHeld ? proposal.command : withoutHold(proposal.command);
-        const ageMs = Math.ceil((sentMs - first.sentMs) * DRIFT_FACTOR);
+        const ageMs = Math.ceil(lengthenByDrift(sentMs - first.sentMs));
         const attempt = { sender: first.sender, number: first.number, ageMs };
         const leftMs = Math.max(0, Math.floor(proposal.deadlineMs - sentMs));
         if (own !== queue) stream += 1;
@@ -143,7 +193,8 @@ export class Forwarding {
           proposal.termMax ??
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
         const cutoff = cutoffToSend(proposal.issuer, context.view);
-        return { command, stream, leftMs, termMax: ownMax, home, isLarge, cutoff, attempt };
+        const sent = { command, stream, leftMs, termMax: ownMax, home, isLarge, cutoff, attempt };
+        return index === 0 && forwardedCheck ? { ...sent, homeCheck: forwardedCheck } : sent;
       }),
     );
     const { keyspace, members } = group.id;
@@ -151,7 +202,7 @@ export class Forwarding {
       return { kind: 'log-execute', keyspace, members, sentMs: theirMs, hops, commands } as const;
     };
     if (isHeld) return this.#hold(member, waiter, build);
-    const budgetMs = longestMs + GRACE_MS;
+    const budgetMs = longestMs + TRANSIT_GRACE_MS;
     const onUnanswered = () => this.#warnMembers(group, member);
     return clocks.forward(member, build, budgetMs, { endsOnSilence: true, onUnanswered });
   }

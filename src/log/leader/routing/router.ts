@@ -6,6 +6,8 @@ import type { Timer } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { LinkedList } from '../../../base/lists/linked-list.ts';
 import { appendTo } from '../../../base/lists/short-lists.ts';
+import { carriedBytesOf, transferMs } from '../../../dynamo/admission/admission.ts';
+import { isAddition } from '../../../dynamo/objects/change.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { sizeOfCommitPart } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import {
@@ -18,15 +20,7 @@ import type { ExecuteRequest } from '../../../dynamo/protocol/messages/log-messa
 import type { Reply } from '../../../dynamo/protocol/messages/messages.ts';
 import { sizeOfTask } from '../../../dynamo/protocol/messages/page-commands.ts';
 import type { CommandStream } from '../../../dynamo/protocol/request.ts';
-import {
-  CLIENT_PATIENCE_MS,
-  judgeDeparture,
-  judgeWrite,
-  peerWith,
-  STALE_WRITE,
-} from '../../../dynamo/protocol/write-guard.ts';
-import { carriedBytesOf, transferMs } from '../../../dynamo/replication/load/admission.ts';
-import { isAddition } from '../../../dynamo/replication/replica/change.ts';
+import { createPeerIssuer, STALE_WRITE } from '../../../dynamo/protocol/write-guard.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
 import { findRefusalOfEntries } from '../execution/disk-health.ts';
@@ -34,6 +28,7 @@ import { Executor } from '../leadership/executor.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
 import { ClientQueue, type QueueRouter } from '../proposals/client-queue.ts';
+import { HomeCheck } from '../proposals/home-check.ts';
 import {
   isRecallable,
   Proposal,
@@ -42,7 +37,8 @@ import {
   waitOf,
 } from '../proposals/proposal.ts';
 import { CoordinatedWindows } from './coordinated-windows.ts';
-import type { Forwarding } from './forwarding.ts';
+import type { Forwarding, Message } from './forwarding.ts';
+import type { HomeChecks } from './home-checks.ts';
 import type { Destination, Leaders } from './leaders.ts';
 
 /** Pause before refused proposals leave again. */
@@ -68,6 +64,7 @@ export interface RouterDependencies {
   readonly groups: Groups;
   readonly leaders: Leaders;
   readonly forwarding: Forwarding;
+  readonly homeChecks: HomeChecks;
   readonly coordination: Coordination;
   /** Returns whether enough members seem alive for the log to execute the proposal. */
   readonly isAvailable: (proposal: Proposal, group: Group) => boolean;
@@ -165,6 +162,8 @@ export class Router implements QueueRouter {
     };
     let queue: ClientQueue;
     let lastStream: number | undefined;
+    const forwardedCheck = commands[0]?.homeCheck;
+    const homeCheck = forwardedCheck && HomeCheck.decode(request.keyspace, forwardedCheck, sentMs);
     const proposals = commands.map(
       ({ attempt, command, cutoff, home, isLarge, leftMs, stream, termMax }) => {
         if (stream !== lastStream) queue = new ClientQueue('forwarded');
@@ -187,18 +186,21 @@ export class Router implements QueueRouter {
           },
           lease: waitOf(proposal)?.isHeld ? forwarding.leaseOf(from) : undefined,
           termMax,
-          issuer: peerWith(cutoff),
+          issuer: createPeerIssuer(proposal.departedMs, cutoff),
+          homeCheck,
         };
         proposal.markQueued();
         return proposal;
       },
     );
     // The sender may have been paused before the message left.
-    const isHeldUp = lateMs >= CLIENT_PATIENCE_MS + transferMs(request.commands.length);
+    const delayMs = lateMs - transferMs(request.commands.length);
+    const { guard } = context.replica;
     const mustWait = (proposal: Proposal) => {
-      return isRecallable(proposal) && judgeWrite(proposal.issuer, { isHeldUp }) === 'wait';
+      return isRecallable(proposal) && guard.mustWait(proposal.issuer, delayMs);
     };
-    if (isHeldUp && proposals.some(mustWait)) {
+    // The whole message is judged first, which usually spares its commands a reading of the clock.
+    if (guard.mustWait(createPeerIssuer(sentMs), delayMs) && proposals.some(mustWait)) {
       for (const proposal of proposals) proposal.refuse();
     }
     this.#send(group, proposals, from);
@@ -372,13 +374,20 @@ export class Router implements QueueRouter {
     }
     const mayRelay = (proposals[0]?.origin?.hops ?? 0) < HOPS_MAX && destination !== sender;
     if (destination !== undefined && mayRelay) {
-      this.#forward(group, destination, proposals);
+      const checking = this.#dependencies.homeChecks.run(group, destination, proposals);
+      if (checking === undefined) this.#forward(group, destination, { proposals });
+      else {
+        void checking.then((homeCheck) => {
+          this.#forward(group, destination, { proposals, homeCheck });
+        });
+      }
     } else for (const proposal of proposals) proposal.refuse();
   }
 
-  #forward(group: Group, member: MemberIndex, proposals: readonly Proposal[]): void {
+  #forward(group: Group, member: MemberIndex, { homeCheck, proposals }: Message): void {
     const { forwarding } = this.#dependencies;
-    const { admission, view } = this.#dependencies.context;
+    const { admission, replica } = this.#dependencies.context;
+    const { guard } = replica;
     // The node may have been paused during the search for a leader.
     const isResuming = admission.resumption !== undefined;
     const together = proposals.filter((proposal) => {
@@ -386,18 +395,21 @@ export class Router implements QueueRouter {
       const onlyAdds =
         issuer.cutoff !== undefined &&
         (command.kind === 'write' ? isAddition(command.request) : request.onlyAdds === true);
-      const ruling = judgeDeparture(issuer, { isResuming, onlyAdds }, view);
-      if (ruling === 'drop') proposal.finish({ kind: 'failed', error: STALE_WRITE });
-      else if (ruling === 'wait' || (isResuming && proposal.queue.isBehindRefusal(proposal)))
-        proposal.refuse();
+      if (guard.isDroppedOnDeparture(issuer, { onlyAdds })) {
+        proposal.finish({ kind: 'failed', error: STALE_WRITE });
+      } else if (isResuming) {
+        if (guard.mustWait(issuer, 0) || proposal.queue.isBehindRefusal(proposal))
+          proposal.refuse();
+      }
       if (!proposal.isOpen) return false;
       proposal.queue.executor = undefined;
       // The results of a message return together, so each proposal that waits has its own.
       const mayWait = proposal.isLarge || isWaiter(proposal) || mayWaitForLock(proposal);
-      if (mayWait) void forwarding.send(group, member, [proposal]);
+      if (mayWait) void forwarding.send(group, member, { proposals: [proposal], homeCheck });
       return !mayWait;
     });
-    if (together.length > 0) void forwarding.send(group, member, together);
+    if (together.length > 0)
+      void forwarding.send(group, member, { proposals: together, homeCheck });
   }
 
   watch(queue: ClientQueue): void {

@@ -8,6 +8,7 @@ import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { LOG, positionIn } from '../../../dynamo/causality/position.ts';
 import { type Rank, rankOf } from '../../../dynamo/causality/rank.ts';
 import {
+  deadFrom,
   EMPTY_OBJECT,
   isLive,
   latestOf,
@@ -18,6 +19,27 @@ import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { WriteOrder } from '../../../dynamo/causality/successor.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
 import type { Merger } from '../../../dynamo/merge/merger.ts';
+import {
+  decide,
+  decideOnStaleCopy,
+  orderOf,
+  type ReadCoverage,
+  usesPreviousValue,
+} from '../../../dynamo/objects/change.ts';
+import { expiringHeadOf } from '../../../dynamo/objects/expiring-head.ts';
+import {
+  type MergedValues,
+  mergedValues,
+  mergeFailed,
+} from '../../../dynamo/objects/merged-values.ts';
+import {
+  type Author,
+  type DecidedWrite,
+  encodeChecked,
+  mayOrder,
+  nextObject,
+  replacement,
+} from '../../../dynamo/objects/next-object.ts';
 import type { FieldExpiry } from '../../../dynamo/protocol/execution.ts';
 import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import { pageAt } from '../../../dynamo/protocol/page-keys.ts';
@@ -31,28 +53,6 @@ import type {
   WriteRequest,
 } from '../../../dynamo/protocol/request.ts';
 import { readString } from '../../../dynamo/protocol/string-values.ts';
-import {
-  type MergedValues,
-  mergedValues,
-  mergeFailed,
-} from '../../../dynamo/replication/quorum/merged-values.ts';
-import {
-  decide,
-  decideOnStaleCopy,
-  orderOf,
-  type ReadCoverage,
-  usesPreviousValue,
-} from '../../../dynamo/replication/replica/change.ts';
-import { expiringHeadOf } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
-import {
-  type Author,
-  type DecidedWrite,
-  encodeChecked,
-  mayOrder,
-  nextObject,
-  replacement,
-} from '../../../dynamo/replication/replica/next-object.ts';
-import { deadFrom } from '../../../dynamo/replication/replica/purge-watermarks.ts';
 import {
   hasOnlyExpiredFields,
   isPagedString,
@@ -217,10 +217,10 @@ export class BatchKeys {
     const { context, issuer, keyspace, onlyAdds, reads } = writeSet;
     if (issuer.cutoff === undefined || writeSet.isIncomplete) return writeSet;
     const known = this.#current(record);
-    const purgedTime = reads.purgedTimeOf(record);
+    const erasedTime = reads.erasedTimeOf(record, writeSet);
     try {
-      const write = { keyspace, request, issuer, known, onlyAdds, purgedTime, positions: writeSet };
-      return context.replica.staleWrites.admit(write, writeSet);
+      const write = { keyspace, request, issuer, known, onlyAdds, erasedTime, positions: writeSet };
+      return context.replica.guard.admit(write, writeSet);
     } catch (error) {
       if (isInTransaction && error instanceof KvorumError) writeSet.failure ??= error;
       throw error;
@@ -276,7 +276,7 @@ export class BatchKeys {
     const { writeSet } = this;
     const known = this.#current(record);
     const author = {
-      nextDot: () => writeSet.nextDotAt(writeSet.timeOf(latestOf(known)?.time ?? 0)),
+      nextDot: () => writeSet.nextDotAt(writeSet.timeOf(latestOf(known)?.time ?? 0) ?? 0),
       nextTime() {
         // The clock must advance in either case, so that it is not behind the new version.
         const time = writeSet.nextTime();
@@ -314,6 +314,7 @@ export class BatchKeys {
     const { writeSet } = this;
     const record = this.#recordOf(slot, key);
     writeSet.claim(record.name);
+    writeSet.usedKeys?.add(record);
     // The batch may have loaded its bytes for later commands, so a known key is never refused.
     if (record.state === 'unread') {
       writeSet.checkReadBytes();

@@ -10,11 +10,11 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { hasCounter } from '../../../dynamo/causality/counter.ts';
 import { isSameDot } from '../../../dynamo/causality/dot.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import type { MergedValues } from '../../../dynamo/objects/merged-values.ts';
 import type { KeyAt, SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { RepeatedValue } from '../../../dynamo/protocol/messages/repeated-values.ts';
 import { type PageAt, pageAt } from '../../../dynamo/protocol/page-keys.ts';
-import type { MergedValues } from '../../../dynamo/replication/quorum/merged-values.ts';
 import { SUFFIX_BYTES_MIN } from '../../../parts/storage/engine-key.ts';
 import { ITEM_HEAD_BYTES } from '../log/items.ts';
 

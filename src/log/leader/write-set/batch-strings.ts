@@ -4,9 +4,9 @@
 
 import { newestLive } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { type Decision, defaultExpiry } from '../../../dynamo/objects/change.ts';
 import type { LiveValue, WriteRequest } from '../../../dynamo/protocol/request.ts';
 import { type PageSource, readString } from '../../../dynamo/protocol/string-values.ts';
-import { type Decision, defaultExpiry } from '../../../dynamo/replication/replica/change.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import {
   type CollectionId,

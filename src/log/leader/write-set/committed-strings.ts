@@ -3,8 +3,8 @@
 // straight from storage, and only the other pages get a record, a lock and a check.
 
 import type { Slot } from '../../../base/ids.ts';
+import { peekPages } from '../../../dynamo/local-data/string-pages.ts';
 import type { StoredPages } from '../../../dynamo/protocol/execution.ts';
-import { peekPages } from '../../../dynamo/replication/strings/local-pages.ts';
 import {
   type ByteRange,
   countBytes,

@@ -22,6 +22,8 @@ export interface LoggedObject {
   readonly object: StoredObject;
   /** At least the size of the encoded object. */
   readonly bytes: number;
+  /** The position of its entry. */
+  readonly position: number;
 }
 
 /** Returns the object that the entry has for one of its written records. */
@@ -46,10 +48,10 @@ export class Overlay {
   /** Returns the last write of the key or page, if it is not applied yet. */
   find(name: string): LoggedObject | undefined {
     for (let index = this.#entries.length - 1; index >= 0; index--) {
-      const { writes } = this.#entries[index]!;
+      const { position, writes } = this.#entries[index]!;
       const record = writes.records.get(name);
       if (record?.written === undefined) continue;
-      return { object: loggedObjectOf(writes, record), bytes: record.writtenBytes };
+      return { object: loggedObjectOf(writes, record), bytes: record.writtenBytes, position };
     }
     return undefined;
   }

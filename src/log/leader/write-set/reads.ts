@@ -6,6 +6,7 @@ import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { HeadCache } from '../../../parts/datatypes/head-cache.ts';
+import type { WriteTimes } from '../log/write-times.ts';
 import type { BatchRecord } from './batch-record.ts';
 
 export interface Reads {
@@ -34,6 +35,8 @@ export interface Reads {
   mayCache(record: BatchRecord): boolean;
   /** See SuccessorOptions.purgedTime. */
   purgedTimeOf(record: BatchRecord): number;
+  /** See StaleWriteGuard.erasedTimeOf(). */
+  erasedTimeOf(record: BatchRecord, positions: Pick<WriteTimes, 'timeOf'>): number;
   /** Returns the position up to which the last flush has erased the log's writes, or 0. */
   flushedPositionIn(slot: Slot): number;
 }

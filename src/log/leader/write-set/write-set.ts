@@ -14,6 +14,7 @@ import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { writeObject } from '../../../dynamo/causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../../dynamo/causality/position.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
+import type { Author } from '../../../dynamo/objects/next-object.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import {
   type FieldExpiry,
@@ -24,17 +25,15 @@ import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { RepeatedValue } from '../../../dynamo/protocol/messages/repeated-values.ts';
 import { BACKGROUND, type Issuer, UNKNOWN_TIME } from '../../../dynamo/protocol/write-guard.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { Author } from '../../../dynamo/replication/replica/next-object.ts';
-import type { PositionTimes } from '../../../dynamo/replication/replica/stale-writes.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import type { CollectionId } from '../../../parts/datatypes/envelope.ts';
 import { DirtyNodes } from '../../../parts/datatypes/tree/dirty-nodes.ts';
 import { PAGE_NOT_LOADED } from '../../../parts/datatypes/tree/pages.ts';
+import type { WriteTimes } from '../log/write-times.ts';
 import type { BatchRecord } from './batch-record.ts';
 import type { EncodedWrites } from './overlay.ts';
 import type { Reads } from './reads.ts';
 import { UndoLog } from './undo-log.ts';
-import type { WriteTimes } from './write-times.ts';
 
 /** Maximum size of the collections that one transaction creates. */
 const NEW_PAGE_BYTES_MAX = 256 * 1024 * 1024;
@@ -94,7 +93,7 @@ export interface WriteSetOptions {
   readonly diskFullIn: (slot: Slot) => KvorumError | undefined;
 }
 
-export class WriteSet implements Author, PositionTimes {
+export class WriteSet implements Author {
   readonly context: ReplicationContext;
   readonly keyspace: Keyspace;
   readonly reads: Reads;
@@ -124,6 +123,8 @@ export class WriteSet implements Author, PositionTimes {
   lockedName = '';
   /** Takes the field expiries of the current command, if that command reports them itself. */
   onFieldExpiry: FieldExpiryListener | undefined;
+  /** Collects the keys that the current command uses, if it relies on a home check. */
+  usedKeys: Set<BatchRecord> | undefined;
   /** The writes of the current command. */
   readonly undo = new UndoLog();
   /** The nodes of collections that this run edits in place. */
@@ -306,10 +307,10 @@ export class WriteSet implements Author, PositionTimes {
     return dot;
   }
 
-  timeOf(position: number): HybridTime {
+  timeOf(position: number): HybridTime | undefined {
     // A write with a provisional position has not been acknowledged, and so is no newer value.
     if (position > this.base && this.#options.guard.provisional !== undefined) return 0;
-    return this.#writeTimes?.timeOf(position) ?? UNKNOWN_TIME;
+    return this.#writeTimes === undefined ? UNKNOWN_TIME : this.#writeTimes.timeOf(position);
   }
 
   nextTime(): number {

@@ -1,7 +1,7 @@
-// The arithmetic of JSON.NUMINCRBY and its relatives. Two signed integers of 64 bits give such an
-// integer, and any other pair gives a float.
+// The arithmetic of JSON.NUMINCRBY and its relatives. Two integers give an exact integer of 64 bits
+// or an error, and any other pair gives a float.
 
-import { isInteger64 } from '../../../base/integer64.ts';
+import { INT64_MAX, INT64_MIN, UINT64_MAX } from '../../../base/integer64.ts';
 import { JsonError } from './value.ts';
 
 export type Operation = 'add' | 'multiply' | 'power';
@@ -9,24 +9,27 @@ export type Operation = 'add' | 'multiply' | 'power';
 /** With a higher exponent, the power of any integer but -1, 0 and 1 overflows. */
 const EXPONENT_MAX = 64n;
 
+interface Operands {
+  readonly value: bigint | number;
+  readonly operand: bigint | number;
+  /** As in Redis 8.8, two signed integers may give an unsigned integer only in an array. */
+  readonly isInArray: boolean;
+}
+
 /** Throws JsonError if the result does not fit. */
 export function calculate(
   operation: Operation,
-  a: bigint | number,
-  b: bigint | number,
+  { value, operand, isInArray }: Operands,
 ): bigint | number {
-  if (isSignedInteger(a) && isSignedInteger(b)) {
-    const result = calculateInteger(operation, a, b);
-    if (result === undefined || !isInteger64(result)) throw new JsonError('ERR numeric overflow');
-    return result;
+  if (typeof value === 'bigint' && typeof operand === 'bigint') {
+    const result = calculateInteger(operation, value, operand);
+    const max = isInArray || value > INT64_MAX || operand > INT64_MAX ? UINT64_MAX : INT64_MAX;
+    if (result !== undefined && result >= INT64_MIN && result <= max) return result;
+    throw new JsonError('ERR numeric overflow');
   }
-  const result = calculateFloat(operation, Number(a), Number(b));
+  const result = calculateFloat(operation, Number(value), Number(operand));
   if (!Number.isFinite(result)) throw new JsonError('result is not a number');
   return result;
-}
-
-export function isSignedInteger(value: bigint | number): value is bigint {
-  return typeof value === 'bigint' && isInteger64(value);
 }
 
 function calculateInteger(operation: Operation, a: bigint, b: bigint): bigint | undefined {

@@ -1,7 +1,7 @@
 // Parses JSON text (RFC 8259). Errors have the words and positions that Redis reports, because
 // clients compare them. An integer that fits 64 bits, signed or not, stays exact.
 
-import { INT64_MIN } from '../../../base/integer64.ts';
+import { INT64_MIN, UINT64_MAX } from '../../../base/integer64.ts';
 import { finish, type Steps } from '../steps.ts';
 import {
   type Container,
@@ -43,7 +43,6 @@ const SHORT_ESCAPES = new Set(Buffer.from('"\\/bfnrt'));
 const HEX_DIGITS = Array.from({ length: 256 }, (_, byte) =>
   Number.parseInt(String.fromCharCode(byte), 16),
 );
-const UINT64_MAX = 2n ** 64n - 1n;
 /** The length of the longest integer of 64 bits. */
 const INTEGER_LENGTH_MAX = 20;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });

@@ -66,6 +66,7 @@ const VALUE_FUNCTION = /(?:length|count|value)\(/y;
 const TEST_FUNCTION = /(?:match|search)\(/y;
 const ESCAPE = /\\(?:[\\/bfnrt]|u[\da-fA-F]{4})/y;
 const BLANKS = /[ \t\n\r]*/y;
+const FILTER_START = /[[,][ \t\n\r]*\?/;
 const WILDCARD: Selector = { kind: 'wildcard' };
 
 /** What an error says was expected, in the words of Redis. */
@@ -83,6 +84,11 @@ export class PathSyntaxError extends JsonError {}
 
 export function isLegacyPath(text: string): boolean {
   return !ROOTED_START.test(text);
+}
+
+/** Needs no parsing, so it is also true for a quoted name that looks like a filter. */
+export function mayHaveFilter(text: string): boolean {
+  return FILTER_START.test(text);
 }
 
 /** Throws JsonError. */

@@ -36,7 +36,7 @@ export interface AddressRecord {
   readonly parent?: ClusterUuid | undefined;
   /** The UUID that `kvorum clone` has given to the directory. */
   readonly clonedAs?: ClusterUuid | undefined;
-  /** Why the directory was found to be a copy. If set, the node starts at no other address. */
+  /** Why the directory was found to be a copy, which starts at no other address, or is lost. */
   readonly refusal?: string | undefined;
 }
 

@@ -92,7 +92,8 @@ export function calculating(operation: Operation, event: EventName): DocumentHan
       fits: isNumber,
       apply(value, match, document) {
         if (!isNumber(operand)) throw new JsonError('bad input number');
-        const result = calculate(operation, value, operand);
+        const isInArray = Array.isArray(match.parent?.value);
+        const result = calculate(operation, { value, operand, isInArray });
         document.set(match, result);
         return result;
       },

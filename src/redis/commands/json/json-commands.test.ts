@@ -8,6 +8,7 @@ import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { elementPart } from '../../../parts/datatypes/collection-part.ts';
 import { finish } from '../../../parts/datatypes/steps.ts';
 import { dumpOfCollection, withFooter } from '../../../parts/rdb/dump.ts';
+import { encodeString } from '../../../parts/rdb/rdb-string.ts';
 import { isArray, isNode, type Reply } from '../replies/reply.ts';
 
 const store = new NodeStore();
@@ -15,7 +16,7 @@ const client = new TestConnection(store);
 const NO_KEY = "-ERR could not perform this operation on a key that doesn't exist";
 const WRONG_TYPE = '-Existing key has wrong Redis type';
 
-/** Shows a status, an error, a double or a boolean after its first byte in RESP3. */
+/** Shows a status, an error, a double or a big number after its first byte in RESP3. */
 function show(reply: Reply): unknown {
   if (isArray(reply)) return reply.map(show);
   if (Buffer.isBuffer(reply)) return reply.toString();
@@ -23,7 +24,7 @@ function show(reply: Reply): unknown {
   if (!isNode(reply)) return reply;
   if (reply.kind === 'map') return Object.fromEntries(reply.entries.map((pair) => pair.map(show)));
   if (reply.kind === 'boolean') return reply.value;
-  const marks: Record<string, string> = { simple: '+', error: '-', double: ',' };
+  const marks: Record<string, string> = { simple: '+', error: '-', double: ',', 'big-number': '(' };
   return 'text' in reply ? `${marks[reply.kind]}${reply.text}` : reply;
 }
 
@@ -78,7 +79,7 @@ test('JSON.GET and JSON.MGET return an array for a JSONPath, and a value for a l
     ['JSON.MGET k .x', [null]],
   ));
 
-test('JSON.MSET writes all keys or none, and later triples see earlier triples', () =>
+test('an error of JSON.MSET changes no key, and later triples see earlier triples', () =>
   check(
     '{"a":1,"b":2}',
     ['JSON.MSET k $.a 7 text $ 1', WRONG_TYPE],
@@ -89,6 +90,51 @@ test('JSON.MSET writes all keys or none, and later triples see earlier triples',
     ['JSON.MSET k $.* {} other $ [] k $.a.x 1', '+OK'],
     ['JSON.MGET k other .', ['{"a":{"x":1},"b":{}}', '[]']],
   ));
+
+test('JSON.MSET replies null if a path has no place, and sets the other paths', () =>
+  check(
+    '{"a":1,"o":{"x":1},"l":[1]}',
+    ['JSON.MSET k $.x.y 1', null],
+    ['JSON.MSET k $.a.b 1 k $.a 2', null],
+    ['JSON.MSET k $.x.y 1 other $ 3', null],
+    // An earlier triple removes the place of a later triple.
+    ['JSON.MSET k $.o 0 k $.o.x 2', null],
+    ['JSON.MSET k $.l [] k $.l[0] 2', null],
+    ['JSON.MGET k other .', ['{"a":2,"o":0,"l":[]}', '3']],
+  ));
+
+test('JSON.SET with FPHA rounds the arrays of numbers to a type of float', () =>
+  check(
+    '{}',
+    ['JSON.SET k $ {"v":[[1,3.14159],[0.1,2049]],"n":3.14159} FPHA fp16', '+OK'],
+    ['JSON.GET k', '{"v":[[1.0,3.14],[0.1,2048.0]],"n":3.14159}'],
+    ['JSON.SET k $.v [3.14159,257] XX FPHA BF16', '+OK'],
+    ['JSON.SET k $.w [0.123456789012,1] FPHA FP32 NX', '+OK'],
+    ['JSON.SET k $.n [0.123456789012,1] FPHA FP64', '+OK'],
+    ['JSON.GET k', '{"v":[3.14,256.0],"n":[0.123456789012,1.0],"w":[0.12345679,1.0]}'],
+    ['JSON.SET k $ [0.1,"s",0.1,1] FPHA FP16', '+OK'],
+    ['JSON.SET k $ [65520] FPHA FP16', '-value out of range for F16'],
+    ['JSON.SET k $ [1] FPHA FP8', '-ERR invalid FPHA type'],
+    ['JSON.SET k $ [1] FPHA', /wrong number of arguments/],
+    ['JSON.MERGE k $ [1] FPHA FP16', '-ERR syntax error'],
+    ['JSON.GET k', '[0.0999755859375,"s",0.1,1]'],
+  ));
+
+test('a write with a filter needs the right to read, because its reply shows values', async (t) => {
+  await check('{"pin":1234,"why?":1}');
+  await send('ACL', 'SETUSER', 'writer', 'on', 'nopass', '+@all', '%W~*');
+  await send('AUTH', 'writer', 'any');
+  t.after(() => send('AUTH', 'default', 'any'));
+  const filter = '$.pin[ ?(@>1000)]';
+  const commands = [
+    ...['JSON.DEL', 'JSON.FORGET', 'JSON.CLEAR'].map((name) => [name, 'k', filter]),
+    ...['JSON.SET', 'JSON.MERGE', 'JSON.MSET'].map((name) => [name, 'k', filter, '1']),
+    ['JSON.MSET', 'k', '$.a', '1', 'k', '$["a",?(@==1234)]', '1'],
+  ];
+  for (const words of commands) match(String(await send(...words)), /^-NOPERM/, String(words));
+  equal(await send('JSON.MSET', 'k', '$["why?"]', '"[?"', 'k', '$.pin', '1'), '+OK');
+  equal(await send('JSON.DEL', 'k', '$.pin'), 1);
+});
 
 test('JSON.MERGE applies a merge patch', () =>
   check(
@@ -155,6 +201,40 @@ test('arithmetic keeps integers exact, and an error changes nothing', () =>
     ['JSON.NUMINCRBY none $ 1', NO_KEY],
     ['JSON.GET k i', '9007199254740993'],
   ));
+
+test('arithmetic on unsigned integers is exact, or an error', () =>
+  check(
+    '{"u":10000000000000000001,"i":-1,"a":[9223372036854775807]}',
+    ['JSON.NUMINCRBY k u 1', '10000000000000000002'],
+    ['JSON.NUMPOWBY k u 1', '10000000000000000002'],
+    ['JSON.NUMMULTBY k u 2', '-ERR numeric overflow'],
+    ['JSON.NUMMULTBY k u -1', '-ERR numeric overflow'],
+    ['JSON.NUMINCRBY k u -9223372036854775807', '776627963145224195'],
+    ['JSON.NUMINCRBY k i 18446744073709551615', '18446744073709551614'],
+    ['JSON.NUMINCRBY k i 2', '-ERR numeric overflow'],
+    ['JSON.NUMINCRBY k $.a[0] 1', '[9223372036854775808]'],
+    ['JSON.GET k', '{"u":776627963145224195,"i":18446744073709551614,"a":[9223372036854775808]}'],
+  ));
+
+test('large integers are compared and returned exactly', async (t) => {
+  const odd = '18446744073709551613';
+  await check(
+    `[9007199254740992,9007199254740993,18446744073709551612,${odd}]`,
+    ['JSON.ARRINDEX k . 9007199254740993', 1],
+    [`JSON.ARRINDEX k . ${odd}`, 3],
+    [`JSON.GET k $[?(@==${odd})]`, `[${odd}]`],
+    ['JSON.GET k $[?(@>9007199254740992.0&&@<1e19)]', '[9007199254740993]'],
+    ['JSON.RESP k $[1,3]', [9007199254740993n, `(${odd}`]],
+  );
+  await send('HELLO', '3');
+  t.after(() => send('HELLO', '2'));
+  await check(
+    '{}',
+    [`JSON.MERGE k $ {"u":${odd}}`, '+OK'],
+    ['JSON.GET k FORMAT EXPAND $.u', [[`(${odd}`]]],
+    ['JSON.NUMINCRBY k u 1', ['(18446744073709551614']],
+  );
+});
 
 test('strings and booleans are changed in place', () =>
   check(
@@ -256,6 +336,23 @@ test('RESTORE reads the dump of Redis, and stores only valid documents', async (
   equal(await send('JSON.GET', 'k'), '[1,2]');
   const deep = finish(dumpOfCollection('json', [elementPart(Buffer.from('['.repeat(1e5)))]));
   equal(await send('RESTORE', 'deep', '0', deep), '-ERR Bad data format');
+});
+
+test('RESTORE reads the dump of Redis 8.8, whose document is CBOR', async () => {
+  const restore = (hex: string, id = '45e25238df912c04') => {
+    const value = Buffer.concat(encodeString(Buffer.from(hex, 'hex')));
+    const dump = withFooter(
+      Buffer.concat([Buffer.from(`0781${id}05`, 'hex'), value, Buffer.of(0)]),
+    );
+    return send('RESTORE', 'k', '0', dump, 'REPLACE');
+  };
+  equal(await restore('a26161d8484201ff6162f6'), '+OK');
+  equal(await restore('a161'), '-ERR Bad data format');
+  equal(await restore('81'.repeat(100_000)), '-ERR Bad data format');
+  equal(await restore('f6', '45e25238df912c05'), '-ERR Bad data format', 'an unknown encoding');
+  equal(await send('JSON.GET', 'k'), '{"a":[1,-1],"b":null}');
+  // Each control character takes six bytes in the text.
+  match(String(await restore(`7a00300000${'01'.repeat(0x30_0000)}`)), /VALUE_TOO_LARGE/);
 });
 
 test('a write that would exceed a limit changes nothing', async () => {

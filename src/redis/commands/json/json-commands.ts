@@ -2,8 +2,10 @@
 // values and the paths.
 
 import { SINGLE_VALUE_TRAITS } from '../../../base/data-types.ts';
+import { mayHaveFilter } from '../../../parts/datatypes/json/path-parser.ts';
 import { commandGroup, NO_KEYS } from '../command.ts';
 import { MANY_ARGUMENTS_MAX } from '../command-size.ts';
+import type { KeySpec } from '../command-spec.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
 import { CONTAINER, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import type { RowTraits } from '../traits.ts';
@@ -36,6 +38,20 @@ const ONE_DOCUMENT: RowTraits = { ...ONE_KEY_ON_LEADER, release, argumentsMax: M
 const ADDITION: RowTraits = { ...ONE_DOCUMENT, onlyAdds: true };
 const MANY_DOCUMENTS: RowTraits = { ...KEYS_ON_LEADER, release };
 
+/**
+ * Makes a write need the right to read if a path has a filter, because its reply then tells whether
+ * the document passes a test. Each path is the second word of a triple: key, path and value.
+ */
+function readingWithFilter(keys: KeySpec): KeySpec {
+  const withRead = [...keys.access, 'access'];
+  const isFilter = (word: Buffer, at: number) => at % 3 === 2 && mayHaveFilter(word.toString());
+  return {
+    ...keys,
+    access: [...withRead, 'variable_flags'],
+    accessOf: (args) => (args.some(isFilter) ? withRead : keys.access),
+  };
+}
+
 const READ = {
   arity: -2,
   flags: 'readonly',
@@ -53,22 +69,22 @@ const EDIT = {
   categories: '@write @json @slow',
 };
 const GROWTH = { ...EDIT, flags: 'write denyoom' };
-const REMOVAL = { ...EDIT, keys: oneKey('RW delete') };
-const ASSIGNMENT = { ...GROWTH, arity: -4, keys: oneKey('RW update') };
+const REMOVAL = { ...EDIT, keys: readingWithFilter(oneKey('RW delete')) };
+const ASSIGNMENT = { ...GROWTH, arity: -4, keys: readingWithFilter(oneKey('RW update')) };
 const ARITHMETIC = { ...EDIT, arity: 4, syntax: 'key path number' };
 
 export const JSON_COMMANDS = commandGroup('json', [
   {
     ...ASSIGNMENT,
     name: 'json.set',
-    syntax: 'key path value [NX | XX]',
+    syntax: 'key path value [NX | XX] [FPHA BF16 | FP16 | FP32 | FP64]',
     summary: 'Creates a document, or sets the values at a path.',
     run: onDocuments(setValue),
   },
   {
     ...ASSIGNMENT,
     name: 'json.mset',
-    keys: allKeys('RW update', 3),
+    keys: readingWithFilter(allKeys('RW update', 3)),
     traits: MANY_DOCUMENTS,
     syntax: 'key path value [key path value ...]',
     summary: 'Sets values in several documents atomically.',

@@ -1,6 +1,6 @@
 // Converts JSON values to replies: to text, or to the types of RESP.
 
-import { isSignedInteger } from '../../../parts/datatypes/json/arithmetic.ts';
+import { isInteger64 } from '../../../base/integer64.ts';
 import { COMPACT, type Layout, printInSteps } from '../../../parts/datatypes/json/printer.ts';
 import {
   isContainer,
@@ -29,8 +29,10 @@ export function failFormatInResp2(): never {
   return fail('FORMAT argument is not supported on RESP2');
 }
 
+/** The integers of RESP are signed, and a double would round a larger integer. */
 export function numberReply(value: bigint | number): Reply {
-  return isSignedInteger(value) ? value : { kind: 'double', text: formatScore(Number(value)) };
+  if (typeof value === 'number') return { kind: 'double', text: formatScore(value) };
+  return isInteger64(value) ? value : { kind: 'big-number', text: String(value) };
 }
 
 /**

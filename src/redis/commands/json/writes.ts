@@ -3,6 +3,14 @@
 import { toByteString } from '../../../base/byte-strings.ts';
 import { checkHeldBytes } from '../../../parts/datatypes/command-memory.ts';
 import { type Condition, JsonDocument } from '../../../parts/datatypes/json/document.ts';
+import {
+  BFLOAT16,
+  FLOAT16,
+  FLOAT32,
+  FLOAT64,
+  type FloatType,
+  roundArrays,
+} from '../../../parts/datatypes/json/float-types.ts';
 import { parseJsonInSteps } from '../../../parts/datatypes/json/parser.ts';
 import { parsePath } from '../../../parts/datatypes/json/path-parser.ts';
 import { isContainer, JsonError, sizeOf } from '../../../parts/datatypes/json/value.ts';
@@ -22,33 +30,50 @@ interface Assignment {
   readonly text: Buffer;
 }
 
+interface Options {
+  readonly condition: Condition;
+  /** The operand of FPHA. */
+  readonly floatType: FloatType | undefined;
+}
+
+const FLOAT_TYPES = new Map([
+  ['bf16', BFLOAT16],
+  ['fp16', FLOAT16],
+  ['fp32', FLOAT32],
+  ['fp64', FLOAT64],
+]);
+
 function failNotAtRoot(): never {
   throw new JsonError('ERR new objects must be created at the root');
 }
 
 /** Parses what follows the value of JSON.SET or JSON.MERGE. */
-function parseOptions(call: Call): Condition {
+function parseOptions(call: Call): Options {
   const { args } = call;
   let condition: Condition;
+  let floatType: FloatType | undefined;
   for (let at = 4; at < args.length; at++) {
     const option = optionOf(args[at]);
     if (option === 'format') {
       const format = optionOf(args[++at] ?? failArity(call));
       if (format === 'bson') fail('FORMAT BSON is not supported: send the value as JSON');
       if (format !== 'json' && format !== 'string') fail('wrong format');
-    } else if (option === 'fpha') fail('FPHA is not supported: floats are stored with 64 bits');
-    else if (condition !== undefined || (option !== 'nx' && option !== 'xx')) failSyntax();
+    } else if (option === 'fpha') {
+      const name = optionOf(args[++at] ?? failArity(call));
+      floatType = FLOAT_TYPES.get(name) ?? fail('invalid FPHA type');
+    } else if (condition !== undefined || (option !== 'nx' && option !== 'xx')) failSyntax();
     else condition = option === 'nx' ? 'missing' : 'existing';
   }
-  return condition;
+  return { condition, floatType };
 }
 
 export function* setValue(call: Call, documents: DocumentKeys): Steps<Reply> {
   const [, key, pathWord, text] = call.args as Args;
   const path = pathTextOf(pathWord);
-  const condition = parseOptions(call);
+  const { condition, floatType } = parseOptions(call);
   const exists = documents.has(key);
   const value = yield* parseJsonInSteps(text);
+  if (floatType !== undefined) yield* roundArrays(value, floatType);
   if (!exists && condition === 'existing') return null;
   if (isRootPath(path)) {
     if (exists && condition === 'missing') return null;
@@ -64,7 +89,8 @@ export function* setValue(call: Call, documents: DocumentKeys): Steps<Reply> {
 export function* mergeValue(call: Call, documents: DocumentKeys): Steps<Reply> {
   const [, key, pathWord, text] = call.args as Args;
   const path = pathTextOf(pathWord);
-  if (parseOptions(call) !== undefined) failSyntax();
+  const { condition, floatType } = parseOptions(call);
+  if (condition !== undefined || floatType !== undefined) failSyntax();
   const document = yield* documents.update(key);
   const patch = yield* parseJsonInSteps(text);
   if (document === undefined) {
@@ -77,7 +103,10 @@ export function* mergeValue(call: Call, documents: DocumentKeys): Steps<Reply> {
   return document.isChanged ? OK : null;
 }
 
-/** No key is written until all new texts exist, so an error changes nothing. */
+/**
+ * No key is written until all new texts exist, so an error changes nothing. As in Redis, a path
+ * without a place is no error: the other paths are set, and the reply is null.
+ */
 export function* setMany(call: Call, documents: DocumentKeys): Steps<Reply> {
   const { args } = call;
   if (args.length % 3 !== 1) failArity(call);
@@ -91,9 +120,11 @@ export function* setMany(call: Call, documents: DocumentKeys): Steps<Reply> {
   }
   const written = new Map<Buffer, Buffer>();
   let bytes = 0;
+  let hasMissedAny = false;
   for (const assignments of byKey.values()) {
     const { key } = assignments[0] as Assignment;
-    const document = yield* assignAll(documents, key, assignments);
+    const { document, hasMissed } = yield* assignAll(documents, key, assignments);
+    hasMissedAny ||= hasMissed;
     if (!document.isChanged) continue;
     const text = yield* printDocument(document.root);
     checkHeldBytes((bytes += text.length));
@@ -103,18 +134,18 @@ export function* setMany(call: Call, documents: DocumentKeys): Steps<Reply> {
     documents.write(key, text, 'json.mset');
     yield;
   }
-  return OK;
+  return hasMissedAny ? null : OK;
 }
 
 /**
  * As in Redis, each path is checked against the document as it was before the command. A path whose
- * target an earlier assignment has removed is skipped.
+ * target an earlier assignment has removed is missed.
  */
 function* assignAll(
   documents: DocumentKeys,
   key: Buffer,
   assignments: readonly Assignment[],
-): Steps<JsonDocument> {
+): Steps<{ readonly document: JsonDocument; readonly hasMissed: boolean }> {
   const inner = assignments.filter(({ path }) => !isRootPath(path));
   if (!documents.has(key) && inner.length > 0) failNotAtRoot();
   // A document that is only replaced need not be read.
@@ -124,14 +155,16 @@ function* assignAll(
     if (document.budget.spendOnPath(path)) yield;
     yield* document.findPlaces(parsePath(path));
   }
+  let hasMissed = false;
   for (const { path: pathText, text } of assignments) {
     const path = parsePath(pathText);
     const matches = yield* document.select(path.segments);
     const places = matches.length > 0 ? matches : yield* document.findNewMember(path);
+    hasMissed ||= places.length === 0;
     yield* document.assign(places, yield* parseJsonInSteps(text));
     yield;
   }
-  return document;
+  return { document, hasMissed };
 }
 
 /**

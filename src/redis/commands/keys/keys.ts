@@ -17,6 +17,7 @@ const DELETION: RowTraits = {
   order: (args) => (args.length === 2 ? 'leader' : 'sequenced'),
   touchesKeys: false,
   fastPath: 'delete',
+  hasShortReply: true,
 };
 
 const PER_KEY = 'O(N) for N keys';

@@ -65,6 +65,8 @@ export class Libraries {
 
   /** Like find(), but only searches the libraries that this node has already read. */
   findKnown(texts: readonly string[], name: string): LibraryFunction | undefined {
+    const index = this.#latest?.texts === texts ? this.#latest.index : undefined;
+    if (index && !(index instanceof Promise)) return index.functions.get(name.toLowerCase());
     const functions = texts.flatMap((text) => this.#known.get(text)?.functions ?? []);
     return functions.find((each) => each.name.toLowerCase() === name.toLowerCase());
   }

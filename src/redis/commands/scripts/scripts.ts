@@ -9,6 +9,11 @@ import { SlowScripts } from './slow-scripts.ts';
 
 export class Scripts {
   readonly known = new ScriptCache();
+  /**
+   * The scripts that clients have sent inside MULTI, which only their leader adds to `known`. They
+   * serve only to predict the channels of later calls.
+   */
+  readonly queued = new ScriptCache();
   readonly compiled = new CompiledScripts();
   readonly libraries: Libraries;
   readonly slow: SlowScripts;
@@ -28,6 +33,7 @@ export class Scripts {
 
   forgetAll(): void {
     this.known.clear();
+    this.queued.clear();
     this.compiled.clear();
   }
 

@@ -58,8 +58,7 @@ test('a long reply is encoded in steps, to the same bytes as its values', () => 
 });
 
 test('FT.INFO has the definition at the positions where libraries read it', () => {
-  const content = { documents: 1, failures: cities.index.failures };
-  const flat = decode(infoReply(cities.index, content, 2), 2) as unknown[];
+  const flat = decode(infoReply(cities.index, 1, 2), 2) as unknown[];
   deepEqual(flat[5], ['key_type', 'HASH', 'prefixes', ['c:'], 'default_score', '1']);
   deepEqual(
     (flat[7] as unknown[][]).map((field) => field.join(' ')),
@@ -81,7 +80,7 @@ test('FT.INFO has the definition at the positions where libraries read it', () =
       'stopwords_list',
     ],
   );
-  const info = decode(infoReply(cities.index, content, 3), 3) as Record<string, unknown[]>;
+  const info = decode(infoReply(cities.index, 1, 3), 3) as Record<string, unknown[]>;
   deepEqual([info.num_docs, info.stopwords_list], [1, []]);
   deepEqual(info.attributes?.[1], {
     identifier: 'n',

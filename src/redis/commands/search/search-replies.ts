@@ -6,7 +6,7 @@ import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import type { ResultPage, Row } from '../../../parts/search/result-page.ts';
 import { formatNumber } from '../../../parts/search/result-values.ts';
 import type { Field, Flag } from '../../../parts/search/schema-field.ts';
-import type { IndexingFailures, SearchIndex } from '../../../parts/search/search-index.ts';
+import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import type { SearchRequest } from '../../../parts/search/search-request.ts';
 import { DEFAULT_STOP_WORDS } from '../../../parts/search/words.ts';
 import { map, type Reply, simple } from '../replies/reply.ts';
@@ -52,13 +52,6 @@ type Entry = readonly [string, Reply];
 interface Recipient {
   readonly protocol: 2 | 3;
   readonly isHttp: boolean;
-}
-
-/** What the user may know of the documents of an index. */
-export interface VisibleContent {
-  /** The number of documents that have not expired. */
-  readonly documents: number;
-  readonly failures: IndexingFailures;
 }
 
 function toBytes(byteString: string): Buffer {
@@ -128,9 +121,9 @@ function formatSortKey({ sortValue }: Row): Reply {
   return toBytes(typeof sortValue === 'number' ? `#${formatNumber(sortValue)}` : `$${sortValue}`);
 }
 
-export function infoReply(index: SearchIndex, content: VisibleContent, protocol: 2 | 3): Reply {
-  const { definition } = index;
-  const { documents, failures } = content;
+/** `documents` is the number of documents that have not expired. */
+export function infoReply(index: SearchIndex, documents: number, protocol: 2 | 3): Reply {
+  const { definition, failures } = index;
   const entries: Entry[] = [
     ['index_name', toBytes(definition.name)],
     ['index_options', definition.tuningOptions.map(simple)],

@@ -32,7 +32,12 @@ import { firstKeyAnd, oneKey, twoKeys } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
-import { ELEMENT_LISTING, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import {
+  ELEMENT_LISTING,
+  ELEMENT_UPDATE,
+  KEYS_ON_LEADER,
+  ONE_KEY_ON_LEADER,
+} from '../trait-families.ts';
 import {
   type Area,
   FIRST_OPTION,
@@ -106,7 +111,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     name: 'geoadd',
     arity: -5,
     keys: oneKey('RW update'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     syntax: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]',
     summary: 'Adds members with their positions to a sorted set.',
     since: '3.2.0',

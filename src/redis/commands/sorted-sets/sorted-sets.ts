@@ -26,7 +26,7 @@ import { scanElements } from '../element-scan.ts';
 import { oneKey } from '../key-specs.ts';
 import { sampleElements } from '../random-elements.ts';
 import type { Reply } from '../replies/reply.ts';
-import { ADDITION, ONE_KEY_ON_LEADER, RANDOM_READ } from '../trait-families.ts';
+import { ADDITION, ELEMENT_UPDATE, ONE_KEY_ON_LEADER, RANDOM_READ } from '../trait-families.ts';
 import { OPERATION_ROWS } from './algebra.ts';
 import { POP_ROWS } from './pops.ts';
 import { RANGE_ROWS } from './ranges.ts';
@@ -163,7 +163,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     arity: -4,
     flags: 'write denyoom fast',
     keys: oneKey('RW update'),
-    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'adds' },
+    traits: { ...ELEMENT_UPDATE, waiterEffect: 'adds' },
     syntax: 'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]',
     summary: 'Adds members to a sorted set, or changes their scores.',
     since: '1.2.0',
@@ -186,7 +186,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     name: 'zrem',
     arity: -3,
     keys: oneKey('RW delete'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ELEMENT_UPDATE,
     syntax: 'key member [member ...]',
     summary: 'Removes members, and the key with its last member.',
     since: '1.2.0',

@@ -43,7 +43,7 @@ import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { errorWithBytes, type Reply } from '../replies/reply.ts';
 import type { ReplySize } from '../replies/reply-size.ts';
-import { ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { ELEMENT_UPDATE, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { openConsumer, recordAttempt } from './consumer-groups.ts';
 import {
   echo,
@@ -367,7 +367,7 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     name: 'xack',
     arity: -4,
     keys: oneKey('RW update'),
-    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'none' },
+    traits: { ...ELEMENT_UPDATE, waiterEffect: 'none' },
     syntax: 'key group id [id ...]',
     summary: 'Acknowledges pending entries of a consumer group.',
     since: '5.0.0',

@@ -25,7 +25,7 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { OK, type Reply } from '../replies/reply.ts';
-import { ADDITION, ELEMENT_LISTING, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { ADDITION, ELEMENT_LISTING, ELEMENT_UPDATE, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { mayTrimNewEntries } from '../transactions/waiter-rules.ts';
 import { POLICY_SYNTAX } from './deletions.ts';
 import { messageOf, type Producer, parseProducer } from './producers.ts';
@@ -298,7 +298,7 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     arity: -3,
     flags: 'write fast',
     keys: oneKey('RW delete'),
-    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'takes' },
+    traits: { ...ELEMENT_UPDATE, waiterEffect: 'takes' },
     categories: '@write @stream @fast',
     syntax: 'key id [id ...]',
     summary: 'Removes entries from a stream.',

@@ -41,6 +41,8 @@ const ENVIRONMENT: Environment = {
     after: needsNode,
     about: needsNode,
     atTickEnd: needsNode,
+    afterPoll: needsNode,
+    afterNextPoll: needsNode,
     afterPromiseJobs: needsNode,
   },
   random: { u32: needsNode, bytes: needsNode },

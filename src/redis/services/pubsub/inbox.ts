@@ -114,6 +114,10 @@ export class Inbox implements SourceListener {
     for (const listener of affected) disconnect(listener);
   }
 
+  get expiryTopics(): Topics {
+    return this.#dependencies.openCommands.expiryTopics;
+  }
+
   /** Whether all that has arrived is delivered. */
   get isEmpty(): boolean {
     return this.#order.isEmpty;

@@ -73,7 +73,11 @@ export class OpenCommands {
     this.#announcer = announcer;
   }
 
-  /** Sets the topics on which this node reports expired keys. */
+  /** The topics on which this node reports expired keys. */
+  get expiryTopics(): Topics {
+    return this.#expiryTopics;
+  }
+
   set expiryTopics(topics: Topics) {
     this.#expiryTopics = topics;
     if (topics.length > 0) this.#reviewLater();

@@ -39,6 +39,8 @@ export class RemoteSubscribers {
   readonly run: number;
   /** The leases by node number. */
   readonly #leases = new Map<number, Lease>();
+  /** The monotonic time at which the last requested lease expires; undefined once it has. */
+  #heldUntilMs: number | undefined;
   #isClosed = false;
 
   constructor(servers: ServerLink, { clock, random }: Pick<Host, 'clock' | 'random'>) {
@@ -52,6 +54,19 @@ export class RemoteSubscribers {
       lease.renewAtMs = clock.monotonicMs() + PAUSE_MS;
       this.onRevocation?.(grantor);
     });
+    servers.onHangUp = (grantor) => {
+      const lease = this.#leases.get(grantor);
+      if (lease === undefined) return;
+      invalidate(lease);
+      lease.renewAtMs = Math.min(lease.renewAtMs, clock.monotonicMs() + PAUSE_MS);
+    };
+  }
+
+  /** Whether this node may hold a lease, or has asked for a lease. */
+  get holdsLease(): boolean {
+    if (this.#heldUntilMs === undefined) return false;
+    if (this.#clock.monotonicMs() >= this.#heldUntilMs) this.#heldUntilMs = undefined;
+    return this.#heldUntilMs !== undefined;
   }
 
   /** Returns the other nodes that may have a receiver, including those that seem to be down. */
@@ -133,6 +148,7 @@ export class RemoteSubscribers {
     if (lease.isRequested || this.#isClosed) return;
     const sentMs = this.#clock.monotonicMs();
     const { revocations } = lease;
+    this.#heldUntilMs = sentMs + LEASE_MS;
     lease.isRequested = true;
     lease.renewAtMs = sentMs + PAUSE_MS;
     const request = ACQUIRE.encode({

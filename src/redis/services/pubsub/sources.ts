@@ -5,8 +5,8 @@
 // - A sender has restarted or become unreachable while a topic was active there. A sender that is
 //   silent, but whose connection is open, may only be paused, and gets time to return.
 // - A sender has ended while this node was frozen or cut off, so batches may have waited there.
-// - This node has reached fewer than half of the members for a while, unless the others have all
-//   stopped in order.
+// - This node has reached fewer than half of the members for a while, and no majority of its own
+//   data center, unless the others have all stopped in order (separations.ts).
 // - This node has left its cluster, so that no sender has it as a receiver.
 
 import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
@@ -22,9 +22,12 @@ import {
 } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
 import { decodePublications, type Publication } from './publication.ts';
+import { Separations } from './separations.ts';
 import { ALL_TOPICS, addTopics, coversTopic, NO_TOPICS, type Topics } from './topics.ts';
 
 export interface SourceListener {
+  /** The topics on which expired keys are reported. */
+  readonly expiryTopics: Topics;
   /** Takes a publication that has arrived. Returns its number of receivers, if it is counted. */
   onPublication(publication: Publication): number;
   countReceivers(publication: Publication): number;
@@ -65,11 +68,6 @@ const RESUMPTION_POLL_MS = 20;
 /** How long the batches are awaited that a confirmation has overtaken. */
 const BATCH_WAIT_MS = 1_000;
 const BATCH_POLL_MS = 2;
-/**
- * Subscribers are disconnected after this node has reached fewer than half of the members for this
- * long. After a shorter partition, they get their messages late.
- */
-export const MINORITY_MS = 5_000;
 
 export class Sources {
   readonly #servers: ServerLink;
@@ -77,14 +75,11 @@ export class Sources {
   readonly #detours: Detours;
   readonly #listener: SourceListener;
   readonly #announcements: Announcements;
+  readonly #separations: Separations;
   readonly #sources = new Map<number, Source>();
   /** Since when this node has had subscribers without interruption; undefined while it has none. */
   #listeningSinceMs: number | undefined;
-  /** When the subscribers are disconnected unless this node reaches half of the members. */
-  #minorityEndMs: number | undefined;
   #watchedMs = 0;
-  /** When this node was last found to be frozen, or without a majority. */
-  #separatedMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
 
   constructor(
@@ -96,6 +91,7 @@ export class Sources {
     this.#detours = detours;
     this.#listener = listener;
     this.#announcements = new Announcements(servers, clock);
+    this.#separations = new Separations(servers);
     for (const call of [DELIVER, DELIVER_WITH_TOPIC_BITS]) {
       servers.handle(call, (batch) => this.#receive(batch));
     }
@@ -104,7 +100,7 @@ export class Sources {
   set isListening(isListening: boolean) {
     this.#timer?.cancel();
     this.#listeningSinceMs = isListening ? this.#clock.monotonicMs() : undefined;
-    this.#separatedMs = Number.NEGATIVE_INFINITY;
+    this.#separations.forget();
     if (!isListening) return;
     this.#watchLater();
     this.#askQuietNodes();
@@ -115,11 +111,21 @@ export class Sources {
    * arrived. Resolves with false if some node has not confirmed that.
    */
   async confirm(slotIds: readonly number[]): Promise<boolean> {
-    const confirmations = this.#servers.others.map((node) => this.#confirmWith(node, slotIds));
+    const confirmations = this.#listPublishers().map((node) => this.#confirmWith(node, slotIds));
     const results = await Promise.all(confirmations);
     // A subscriber must be disconnected before it sees a message after a gap.
     await this.#announcements.whenAnswered();
     return !results.includes(false);
+  }
+
+  /** A node that has just left the cluster may still have open commands. */
+  #listPublishers(): readonly number[] {
+    const { others } = this.#servers;
+    let nodes = others;
+    for (const { activeTopics, node } of this.#sources.values()) {
+      if (activeTopics.length > 0 && !others.includes(node)) nodes = [...nodes, node];
+    }
+    return nodes;
   }
 
   /** Reports a loss on all topics if this node has left its cluster. */
@@ -229,14 +235,14 @@ export class Sources {
     this.#listener.onLoss(ALL_TOPICS, 'another node has ended while this node was unreachable');
   }
 
-  #mayHaveBacklog({ confirmedMs, hasEnded }: Source): boolean {
-    return !hasEnded && confirmedMs < this.#separatedMs;
+  #mayHaveBacklog({ confirmedMs, hasEnded, node }: Source): boolean {
+    return !hasEnded && confirmedMs < this.#separations.findLastMs(node);
   }
 
   /** Records whether this node was frozen. A batch may arrive before the watch timer notices it. */
   #noteFreeze(): void {
     const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#watchedMs > FROZEN_MS) this.#separatedMs = nowMs;
+    if (nowMs - this.#watchedMs > FROZEN_MS) this.#separations.noteFreeze(nowMs);
   }
 
   /**
@@ -305,7 +311,7 @@ export class Sources {
     source.openRequestCount -= 1;
     if (confirmation === undefined) {
       source.silence = this.#findState(node);
-      if (startMs > this.#separatedMs) this.#reportBacklog(source);
+      if (this.#separations.provesEnd(node, startMs)) this.#reportBacklog(source);
       this.#noteEnd(source, 'another node has become unreachable while it was publishing');
       return this.#hasStopped(node);
     }
@@ -343,20 +349,12 @@ export class Sources {
     }
   }
 
+  /** The clients that connect again get what they have missed later, or are disconnected then. */
   #checkMajority(): void {
-    const nowMs = this.#clock.monotonicMs();
-    const { others } = this.#servers;
-    // No message is missing if all unreachable members have stopped.
-    const isComplete = others.every(
-      (node) => this.#findState(node) === 'alive' || this.#hasStopped(node),
-    );
-    const reachable = isComplete ? others : this.#servers.reachable;
-    if (2 * (reachable.length + 1) <= others.length + 1) this.#separatedMs = nowMs;
-    if (2 * (reachable.length + 1) >= others.length + 1) this.#minorityEndMs = undefined;
-    else if (nowMs >= (this.#minorityEndMs ??= nowMs + MINORITY_MS)) {
-      // The clients that connect again get what they have missed later, or are disconnected then.
-      this.#minorityEndMs = Number.POSITIVE_INFINITY;
-      this.#listener.onLoss(ALL_TOPICS, 'this node reaches fewer than half of the members');
-    }
+    const minority = this.#separations.check(this.#clock.monotonicMs());
+    if (minority === undefined) return;
+    // Even the expiries of this node's own data center need the reports of half of the replicas.
+    const topics = minority === 'everywhere' ? ALL_TOPICS : this.#listener.expiryTopics;
+    this.#listener.onLoss(topics, 'this node reaches fewer than half of the members');
   }
 }

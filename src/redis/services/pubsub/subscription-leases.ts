@@ -2,9 +2,13 @@
 // node only while it holds a lease (remote-subscribers.ts). So no message is lost if SUBSCRIBE
 // replies only when all earlier leases have been revoked or have expired.
 //
+// A holder whose virtual machine is paused cannot tell that its lease has expired. So it gets the
+// revocation even then, and reads it before the commands of its clients (flow/held-input.ts).
+//
 // Leases are not stored, so a node that starts assumes that its previous run has just granted a
 // lease to every member.
 
+import { lengthenByDrift } from '../../../base/host/clock-drift.ts';
 import { type Clock, type Host, sleep } from '../../../base/host/host.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import { EMPTY, REMAINING_BYTES } from '../../../dynamo/protocol/calls/call-codecs.ts';
@@ -38,9 +42,11 @@ export const COUNT = new PeerCall('count-receivers', {
  * How long a holder uses a lease, from the time of its request. A longer lease would need fewer
  * renewals, but SUBSCRIBE waits this long for a holder that has crashed.
  */
-export const LEASE_MS = 2_000;
+export const LEASE_MS = 1_750;
 /** The grantor honors a lease for longer, because the holder's clock may be slower. */
-const HONORED_MS = 1.05 * LEASE_MS;
+const HONORED_MS = lengthenByDrift(LEASE_MS);
+/** The time that the revocation of an expired lease gets to arrive, as for a read lease. */
+const NOTICE_MS = 35;
 const RETRY_MS = 100;
 const NOTHING = Buffer.alloc(0);
 
@@ -83,7 +89,9 @@ export class SubscriptionLeases {
     const untilMs = this.#inheritedUntilMs;
     if (untilMs !== undefined && this.#servers.name !== '' && !this.#channels.isEmpty) {
       this.#inheritedUntilMs = undefined;
-      for (const node of this.#servers.others) this.#startRevocation({ node, untilMs });
+      // The holders of expired leases have noticed the end of the previous run's connections.
+      const holders = untilMs > this.#clock.monotonicMs() ? this.#servers.others : [];
+      for (const node of holders) this.#startRevocation({ node, untilMs });
     }
     return this.#revocations.size === 0 ? undefined : Promise.all(this.#revocations);
   }
@@ -91,9 +99,10 @@ export class SubscriptionLeases {
   #grant({ node, run, knownVersion }: LeaseRequest) {
     const nowMs = this.#clock.monotonicMs();
     if (!this.#grants.has(run)) {
-      for (const [each, { untilMs }] of this.#grants)
-        if (untilMs <= nowMs) this.#grants.delete(each);
+      for (const [each, grant] of this.#grants)
+        if (grant.node === node && grant.untilMs <= nowMs) this.#grants.delete(each);
     }
+    this.#servers.prepareRevocation(node);
     this.#grants.set(run, { node, untilMs: nowMs + HONORED_MS });
     const summary = knownVersion === this.#version ? NOTHING : this.#channels.summary();
     return { version: this.#version, summary };
@@ -106,16 +115,29 @@ export class SubscriptionLeases {
   }
 
   #startRevocation(grant: Grant): void {
-    if (grant.untilMs <= this.#clock.monotonicMs()) return;
-    const revocation = this.#revoke(grant).finally(() => this.#revocations.delete(revocation));
+    const isEnding = grant.untilMs <= this.#clock.monotonicMs() + NOTICE_MS;
+    const revoking = isEnding ? this.#giveNotice(grant.node) : this.#revoke(grant);
+    const revocation = revoking.finally(() => this.#revocations.delete(revocation));
     this.#revocations.add(revocation);
+  }
+
+  /** Revokes a lease that only a holder whose clock has stood still would go on using. */
+  #giveNotice(node: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = this.#clock.after(NOTICE_MS, resolve);
+      void this.#servers.revoke(node, REVOKE.encode(this.#servers.number)).then((response) => {
+        if (response === undefined) return;
+        timer.cancel();
+        resolve();
+      });
+    });
   }
 
   /** A holder that seems to be down may only be paused or cut off, so its lease must expire. */
   async #revoke({ node, untilMs }: Grant): Promise<void> {
     const request = REVOKE.encode(this.#servers.number);
     while (this.#clock.monotonicMs() < untilMs) {
-      if ((await this.#servers.request(node, request)) !== undefined) return;
+      if ((await this.#servers.revoke(node, request)) !== undefined) return;
       await sleep(this.#clock, RETRY_MS);
     }
   }

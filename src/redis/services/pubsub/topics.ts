@@ -68,6 +68,13 @@ export function topicOfPrefix(scope: ChannelScope, prefix: string): Topic {
   return { ...topicOfChannel(scope, prefix), isPrefix: true };
 }
 
+/** Returns the topics of all channels with a prefix, which may be in several families. */
+export function topicsOfPrefix(scope: ChannelScope, prefix: string): Topics {
+  const topic = topicOfPrefix(scope, prefix);
+  const mayBeEvent = prefix.startsWith(EVENT_PREFIX) || EVENT_PREFIX.startsWith(prefix);
+  return scope === 'channels' && mayBeEvent ? [topic, ...EVENT_TOPICS] : [topic];
+}
+
 export function topicOfMessage({ channel, scope }: Message): Topic {
   return topicOfChannel(scope, channel.toString('latin1'));
 }

@@ -126,9 +126,9 @@ export async function saveKey(
   keyspace: string,
   code: string,
   before: Pick<LoadedKey, 'context'>,
-  { value, ttlMs }: { readonly value: BlobPart; readonly ttlMs: number | undefined },
+  { value, ttlMs }: { readonly value: BlobPart; readonly ttlMs: number | 'keep' | undefined },
 ): Promise<void> {
-  const ttl = ttlMs === undefined ? '' : `&ttl=${ttlMs}`;
+  const ttl = ttlMs === 'keep' ? '&keepTtl=true' : ttlMs === undefined ? '' : `&ttl=${ttlMs}`;
   const path = pathOf(keyspace, code, `?encoding=base64url${ttl}`);
   await sendConditionalWrite(path, {
     method: 'PUT',

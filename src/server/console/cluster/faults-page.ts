@@ -28,6 +28,7 @@ const STATE_PILLS = {
   paused: ['Paused', 'warning'],
   killed: ['Killed', 'bad'],
   exited: ['Exited', 'bad'],
+  lost: ['Lost', 'bad'],
 } as const;
 
 interface Controls extends DevResponse {
@@ -58,17 +59,18 @@ export function FaultsPage(): Child {
     },
     renderError(error),
     whenLoaded(status, ({ nodes }) => {
-      const controls = { nodes, isDisabled, perform };
+      const remaining = nodes.filter(({ state }) => state !== 'lost');
       return [
-        section({ class: 'card faults' }, faultTable(controls)),
-        nodes.length > 1 && use(PartitionCard, controls),
+        section({ class: 'card faults' }, faultTable({ nodes, isDisabled, perform })),
+        remaining.length > 1 && use(PartitionCard, { nodes: remaining, isDisabled, perform }),
       ];
     }),
   );
 }
 
 function faultTable({ nodes, isDisabled, perform }: Controls): Child {
-  const renderDelay = ({ name: node, delayMs }: DevNodeReport) => {
+  const renderDelay = ({ name: node, state, delayMs }: DevNodeReport) => {
+    if (state === 'lost') return '–';
     const choices = [...new Set([...DELAYS_MS, delayMs])].map((ms) => {
       return [String(ms), ms === 0 ? 'None' : `${ms} ms`] as const;
     });
@@ -76,6 +78,7 @@ function faultTable({ nodes, isDisabled, perform }: Controls): Child {
     return dropdown(choices, String(delayMs), choose, `Delay of ${node}`);
   };
   const renderButtons = ({ name: node, state, pid }: DevNodeReport) => {
+    if (state === 'lost') return '–';
     const button = (text: string, request: DevRequest, isPossible = true) => {
       return action(text, () => perform(request), { isDisabled: isDisabled || !isPossible });
     };
@@ -90,7 +93,7 @@ function faultTable({ nodes, isDisabled, perform }: Controls): Child {
     );
   };
   return table(nodes, [
-    { title: 'Node', cell: ({ name }) => b(name) },
+    { title: 'Node', cell: renderName },
     { title: 'Process', cell: ({ state }) => pill(STATE_PILLS[state][0], STATE_PILLS[state][1]) },
     { title: 'Address', from: 'wide', cell: ({ clientAddress }) => code(clientAddress) },
     { title: 'Cut off from', cell: ({ cutOffFrom }) => cutOffFrom.join(', ') || '–' },
@@ -117,10 +120,14 @@ function PartitionCard({ nodes, isDisabled, perform }: Controls): Child {
       actions: action('Split the network', split, { isDisabled: isDisabled || isOneSide }),
     },
     table(nodes, [
-      { title: 'Node', cell: ({ name }) => b(name) },
+      { title: 'Node', cell: renderName },
       { title: 'Side', cell: renderSide },
     ]),
   );
+}
+
+function renderName({ name, dataCenter }: DevNodeReport): Child {
+  return [b(name), dataCenter !== undefined && ` ${dataCenter}`];
 }
 
 async function send(url: string, request: DevRequest): Promise<DevResponse> {

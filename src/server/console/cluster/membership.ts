@@ -23,6 +23,13 @@ interface Change {
   readonly query?: string;
 }
 
+/** A data center may be unable to spare a node, so its conditions have the advice. */
+function adviseOnDownNode({ dataCenters }: StatusResponse): string {
+  return dataCenters === undefined
+    ? 'restart it, replace it, or declare it lost'
+    : 'the Overview page says what to do';
+}
+
 export function memberActions(member: Member, status: StatusResponse): Child {
   const { name } = member;
   const doubt = mayBeRunning(member, status)
@@ -164,7 +171,7 @@ function migrationCard(status: StatusResponse, isAdmin: boolean): Child {
   const blocked = `${formatAmount(slotsWaiting, 'slot')} must wait for ${formatList(waitsFor)}`;
   const remedy = members.some((each) => waitsFor.includes(each.name) && mayBeRunning(each, status))
     ? 'it may be running, so look at its own console'
-    : 'restart it, replace it, or declare it lost';
+    : adviseOnDownNode(status);
   return card(
     {
       title: 'Migration in progress',

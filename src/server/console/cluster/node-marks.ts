@@ -30,6 +30,7 @@ export function statePill(member: Member): Child {
   if (health.fault !== undefined) return pill(capitalize(health.fault.replace('-', ' ')), 'bad');
   if (health.state === 'suspect') return pill('Suspect', 'warning');
   if (state === 'joining') return pill('Joining', 'info');
+  if (state === 'standby') return pill('Standby', 'info');
   if (state === 'leaving') return pill('Leaving', 'info');
   if (health.load.isRebuilding) return pill('Rebuilding', 'info');
   return health.isSlow ? pill('Slow', 'warning') : pill('Up', 'ok');

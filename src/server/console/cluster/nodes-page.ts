@@ -18,6 +18,7 @@ import {
 import { type Column, table } from '../ui/table.ts';
 import { a, type Child, code, div, section, use } from '../ui/tags.ts';
 import { autoscalingCard, largeCommandsCard, transactionsCard } from './activity-cards.ts';
+import { dataCenterCard } from './data-center-card.ts';
 import { RecentEvents } from './events-page.ts';
 import {
   headlineTiles,
@@ -46,6 +47,7 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
       actions: rangeButtons,
     },
     ...transferCards(cluster.status, isAdmin),
+    dataCenterCard(cluster.status),
     section({ class: 'card' }, nodeTable(cluster, recent)),
     autoscalingCard(cluster.status),
     div(

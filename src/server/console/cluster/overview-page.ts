@@ -8,6 +8,7 @@ import { icon } from '../ui/icons.ts';
 import { a, b, type Child, div, h2, li, p, section, span, ul, use } from '../ui/tags.ts';
 import { autoscalingCard, largeCommandsCard, transactionsCard } from './activity-cards.ts';
 import { areAllKeysCounted, collectAdvice, isDown, VERDICTS, verdictOf } from './advice.ts';
+import { dataCenterCard } from './data-center-card.ts';
 import { RecentEvents } from './events-page.ts';
 import { headlineTiles, seriesOf, trafficCharts, useHistory } from './history-charts.ts';
 import { formatClusterSize } from './machines.ts';
@@ -32,6 +33,7 @@ export function OverviewPage(): Child {
     { title: 'Overview', note: about.join(' · '), actions: rangeButtons },
     !cluster.isStale && renderVerdict(cluster),
     renderMissing({ missing }),
+    dataCenterCard(cluster.status),
     largeCommandsCard(cluster),
     transactionsCard(cluster),
     headlineTiles(reports, seriesOf(recent), areAllKeysCounted(cluster) ? 'cluster' : 'part'),

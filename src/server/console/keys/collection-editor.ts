@@ -22,7 +22,13 @@ import { confirm, openForm } from '../ui/dialog.ts';
 import { type FormValues, onSubmit, useLoaded } from '../ui/hooks.ts';
 import { table } from '../ui/table.ts';
 import { type Child, code, div, form, input, p, small, span, textarea } from '../ui/tags.ts';
-import { type CollectionView, type Element, elementFields } from './collection-types.ts';
+import {
+  type CollectionView,
+  type Element,
+  type ElementEdit,
+  elementFields,
+} from './collection-types.ts';
+import { renderTimeLeft } from './expiry.ts';
 import { writeIfUnchanged } from './guarded-write.ts';
 
 const CELL_BYTES_MAX = 300;
@@ -35,6 +41,8 @@ export interface OpenKey {
   /** A value that changes whenever the key has been loaded again. */
   readonly version: unknown;
   readonly reload: () => void;
+  /** Loads what the editor shows again; see Loaded.refresh(). */
+  readonly refresh: () => Promise<boolean>;
 }
 
 type EditorProps = OpenKey & { readonly type: CollectionView };
@@ -45,7 +53,7 @@ export function CollectionEditor(props: EditorProps): Child {
   const { filter, isReversed, positions } = view;
   const load = async (signal: AbortSignal) => {
     const run = (command: Command) => runCommand(command, { keyspace, isRead: true, signal });
-    const reading = type.load({ key, from: positions.at(-1), filter, isReversed, run });
+    const reading = type.load({ key, from: positions.at(-1), filter, isReversed, run, may });
     const [page, size] = await Promise.all([reading, run([type.sizeCommand, key])]);
     return { ...page, size: Number(size) };
   };
@@ -78,7 +86,10 @@ export function CollectionEditor(props: EditorProps): Child {
       return [
         elements.length === 0
           ? empty('search', `No ${type.noun[1]} found`)
-          : div({ class: 'elements' }, elementTable(props, elements)),
+          : div(
+              { class: 'elements' },
+              elementTable({ ...props, refresh: loaded.refresh }, elements),
+            ),
         div(
           { class: 'pager' },
           small(
@@ -100,10 +111,14 @@ export function CollectionEditor(props: EditorProps): Child {
   ];
 }
 
+function findEdit({ type, may }: EditorProps): ElementEdit | undefined {
+  return type.edits.find(({ right }) => may(right));
+}
+
 function elementTable(props: EditorProps, elements: readonly Element[]): Child {
   const { type, may } = props;
   const [idTitle, valueTitle] = type.columns;
-  const mayEdit = type.edit !== undefined && may(type.edit.right);
+  const mayEdit = findEdit(props) !== undefined;
   const mayRemove = may(type.remove.right);
   const buttons = (element: Element) => {
     const name = `${type.noun[0]} ${textOf(element[0]).slice(0, 40)}`;
@@ -129,6 +144,10 @@ function elementTable(props: EditorProps, elements: readonly Element[]): Child {
       title: valueTitle,
       kind: valueTitle === 'Score' ? 'number' : 'data',
       cell: ([, value]) => renderCell(value),
+    },
+    elements.some(([, , expiresAt]) => expiresAt) && {
+      title: 'Expires in',
+      cell: ([, , expiresAt]) => (expiresAt ? renderTimeLeft(expiresAt) : small('never')),
     },
     { title: '', cell: buttons },
   ]);
@@ -181,7 +200,7 @@ async function change(
   [id, value]: Element,
   writes: readonly Command[],
 ): Promise<void> {
-  const { keyspace, keyBytes: key, type, may, reload } = props;
+  const { keyspace, keyBytes: key, type, may, reload, refresh } = props;
   if (type.read === undefined) await runCommands(writes, { keyspace });
   else
     await writeIfUnchanged({
@@ -192,6 +211,7 @@ async function change(
       writes,
       may,
     });
+  await refresh();
   reload();
 }
 
@@ -205,13 +225,14 @@ function formatWhole(reply: Reply): string {
 }
 
 function openElementDialog(props: EditorProps, element: Element): void {
-  const { keyBytes, type, may } = props;
-  const { edit, noun, columns } = type;
-  const [id, value] = element;
+  const { keyBytes, type } = props;
+  const { noun, columns } = type;
+  const edit = findEdit(props);
+  const [id, value, expiresAt] = element;
   const text = value instanceof Uint8Array ? textOfBytes(value) : undefined;
   // A text field would change binary data and mixed line endings.
   const lineEnd = text === undefined ? undefined : detectLineEnding(text);
-  const mayEdit = edit !== undefined && may(edit.right);
+  const mayEdit = edit !== undefined;
   const isEditable = mayEdit && lineEnd !== undefined;
   const attributes = {
     name: 'value',
@@ -237,6 +258,14 @@ function openElementDialog(props: EditorProps, element: Element): void {
     body: [
       value !== null && p(`${columns[0]} `, renderCell(id)),
       field(columns[1] ?? columns[0], control),
+      typeof expiresAt === 'number' && p('Expires in ', renderTimeLeft(expiresAt)),
+      isEditable &&
+        edit.removesExpiry &&
+        expiresAt !== null &&
+        notice(
+          'warning',
+          'Saving removes any expiry of this field, because you may not run HSETEX.',
+        ),
       mayEdit &&
         !isEditable &&
         notice('info', 'Binary data and mixed line endings can be changed on the command line.'),

@@ -13,8 +13,11 @@ const PAGE_ROWS = 50;
 /** A search asks for more elements at a time while it finds too few, up to this number. */
 const SCAN_COUNT_MAX = 12_800;
 
-/** An element: what identifies it (a field, member, index or id), and its value or score. */
-export type Element = readonly [id: Reply, value: Reply];
+/**
+ * An element: what identifies it (a field, member, index or id), and its value or score. The expiry
+ * of a field is in Unix milliseconds, or null for none; it is absent if the user may not read it.
+ */
+export type Element = readonly [id: Reply, value: Reply, expiresAt?: number | null];
 
 export interface ElementPage {
   readonly elements: readonly Element[];
@@ -29,6 +32,7 @@ interface PageRequest {
   readonly filter: string;
   readonly isReversed: boolean;
   readonly run: (command: Command) => Promise<Reply>;
+  readonly may: (command: string) => boolean;
 }
 
 interface FormField {
@@ -36,6 +40,13 @@ interface FormField {
   readonly kind: 'line' | 'text' | 'end';
   readonly initial?: string;
   readonly hint?: string;
+}
+
+export interface ElementEdit {
+  readonly right: string;
+  readonly command: (key: Uint8Array, id: Uint8Array | string, value: string) => Command;
+  /** Whether the command removes the expiry of a field. */
+  readonly removesExpiry?: boolean;
 }
 
 export interface CollectionView {
@@ -56,10 +67,8 @@ export interface CollectionView {
   };
   /** Reads the current value of an element, so that a change by another client is noticed. */
   readonly read?: (key: Uint8Array, id: Uint8Array | string) => Command;
-  readonly edit?: {
-    readonly right: string;
-    readonly command: (key: Uint8Array, id: Uint8Array | string, value: string) => Command;
-  };
+  /** The commands that change a value. The editor takes the first that the user may run. */
+  readonly edits: readonly ElementEdit[];
   readonly remove: {
     readonly right: string;
     readonly commands: (key: Uint8Array, id: Uint8Array | string) => readonly Command[];
@@ -81,6 +90,19 @@ async function scan(name: string, { key, from, filter, run }: PageRequest): Prom
     count = Math.min(4 * count, SCAN_COUNT_MAX);
   } while (cursor !== '0' && elements.length < PAGE_ROWS / 2);
   return { elements, next: cursor === '0' ? undefined : cursor };
+}
+
+async function loadHash(request: PageRequest): Promise<ElementPage> {
+  const { key, run, may } = request;
+  const page = await scan('HSCAN', request);
+  const fields = page.elements.map(([name]) => name as Uint8Array);
+  if (fields.length === 0 || !may('hpexpiretime')) return page;
+  const times = itemsOf(await run(['HPEXPIRETIME', key, 'FIELDS', fields.length, ...fields]));
+  const elements = page.elements.map(([name, value], at): Element => {
+    const expiresAt = Number(times[at]);
+    return [name, value, expiresAt < 0 ? null : expiresAt];
+  });
+  return { ...page, elements };
 }
 
 /** Cuts the extra element that was requested only to learn whether there is a next page. */
@@ -141,7 +163,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
     sizeCommand: 'HLEN',
     columns: ['Field', 'Value'],
     filterHint: 'Search fields',
-    load: (request) => scan('HSCAN', request),
+    load: loadHash,
     add: {
       right: 'hsetnx',
       fields: [
@@ -152,7 +174,13 @@ export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
       isUnique: true,
     },
     read: (key, id) => ['HGET', key, id],
-    edit: { right: 'hset', command: (key, id, value) => ['HSET', key, id, value] },
+    edits: [
+      {
+        right: 'hsetex',
+        command: (key, id, value) => ['HSETEX', key, 'KEEPTTL', 'FIELDS', 1, id, value],
+      },
+      { right: 'hset', command: (key, id, value) => ['HSET', key, id, value], removesExpiry: true },
+    ],
     remove: { right: 'hdel', commands: (key, id) => [['HDEL', key, id]] },
   },
   list: {
@@ -170,7 +198,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
       command: (key, values) => [values('Position'), key, values('Element')],
     },
     read: (key, id) => ['LINDEX', key, id],
-    edit: { right: 'lset', command: (key, id, value) => ['LSET', key, id, value] },
+    edits: [{ right: 'lset', command: (key, id, value) => ['LSET', key, id, value] }],
     remove: {
       right: 'lrem',
       // Redis removes list elements only by value, so the element first gets a unique value.
@@ -195,6 +223,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
       command: (key, values) => ['SADD', key, values('Member')],
       isUnique: true,
     },
+    edits: [],
     remove: { right: 'srem', commands: (key, id) => [['SREM', key, id]] },
   },
   zset: {
@@ -214,7 +243,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
       isUnique: true,
     },
     read: (key, id) => ['ZSCORE', key, id],
-    edit: { right: 'zadd', command: (key, id, score) => ['ZADD', key, 'XX', score, id] },
+    edits: [{ right: 'zadd', command: (key, id, score) => ['ZADD', key, 'XX', score, id] }],
     remove: { right: 'zrem', commands: (key, id) => [['ZREM', key, id]] },
   },
   stream: {
@@ -232,6 +261,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
       ],
       command: (key, values) => ['XADD', key, values('ID'), ...parseEntryFields(values('Fields'))],
     },
+    edits: [],
     remove: { right: 'xdel', commands: (key, id) => [['XDEL', key, id]] },
   },
 } satisfies Record<ElementsType, CollectionView>;

@@ -1,12 +1,19 @@
-// The fields and the dialog with which the user sets the expiry of a key.
+// Shows expiries, and has the fields and the dialog with which the user sets the expiry of a key.
 
+import { clusterMs } from '../api/node-api.ts';
 import { runCommand } from '../api/redis.ts';
+import { formatDateTime, formatDuration } from '../text/formatting.ts';
 import { field } from '../ui/components.ts';
 import { openForm } from '../ui/dialog.ts';
 import type { FormValues } from '../ui/hooks.ts';
-import { type Child, div, input, option, select } from '../ui/tags.ts';
+import { type Child, div, input, option, select, span } from '../ui/tags.ts';
 
 const UNITS_MS = { seconds: 1_000, minutes: 60_000, hours: 3_600_000, days: 86_400_000 } as const;
+
+export function renderTimeLeft(expiresAt: number): Child {
+  const leftMs = Math.max(0, expiresAt - clusterMs());
+  return span({ title: formatDateTime(expiresAt) }, formatDuration(leftMs, 2));
+}
 
 export function expiryFields(): Child {
   const units = Object.entries(UNITS_MS).map(([name, ms]) => option({ value: ms }, name));

@@ -3,10 +3,10 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { SessionResponse } from '../../api/session.ts';
 import { bytesOfKey, deleteValue, type KeyName, loadKey } from '../api/key-access.ts';
-import { clusterMs, requestJson } from '../api/node-api.ts';
+import { requestJson } from '../api/node-api.ts';
 import { runCommand } from '../api/redis.ts';
 import { keyAddress } from '../shell/addresses.ts';
-import { formatDateTime, formatDuration, formatSize } from '../text/formatting.ts';
+import { formatSize } from '../text/formatting.ts';
 import {
   empty,
   iconButton,
@@ -20,10 +20,11 @@ import { confirm } from '../ui/dialog.ts';
 import { useLoaded } from '../ui/hooks.ts';
 import { icon } from '../ui/icons.ts';
 import { a, button, type Child, code, div, h2, p, section, span, use } from '../ui/tags.ts';
+import { confirmDiscard, discardEdits } from '../ui/unsaved-changes.ts';
 import { CollectionEditor, type OpenKey } from './collection-editor.ts';
 import { COLLECTIONS } from './collection-types.ts';
 import { DocumentEditor } from './document-editor.ts';
-import { openExpiryDialog } from './expiry.ts';
+import { openExpiryDialog, renderTimeLeft } from './expiry.ts';
 import { type KeySummary, loadSummaries, typeBadge } from './key-summary.ts';
 import { Replicas } from './replica-table.ts';
 import { StreamGroups } from './stream-groups.ts';
@@ -61,7 +62,7 @@ export function KeyPage({
   onSummary,
   onDeleted,
 }: KeyPageProps): Child {
-  const { data, error, reload } = useLoaded(() => loadState(keyspace, keyCode, name), []);
+  const { data, error, reload, refresh } = useLoaded(() => loadState(keyspace, keyCode, name), []);
   useEffect(() => data && onSummary(data.summary), [data]);
   const back = a({ class: 'back', href: keyAddress(keyspace) }, icon('back'), 'All keys');
   if (data === undefined)
@@ -72,7 +73,14 @@ export function KeyPage({
     );
   const { may, loaded, summary } = data;
   const { type } = summary;
-  const open: OpenKey = { keyspace, keyBytes: bytesOfKey(name), may, version: data, reload };
+  const open: OpenKey = {
+    keyspace,
+    keyBytes: bytesOfKey(name),
+    may,
+    version: data,
+    reload,
+    refresh,
+  };
   const exists = type !== undefined && type !== 'none';
   const remove = () => {
     const text = [code(renderKeyName(name)), ' will be deleted on all nodes.'];
@@ -83,6 +91,7 @@ export function KeyPage({
       else await runCommand(['DEL', open.keyBytes], { keyspace });
       onSummary({ ...summary, type: 'none' });
       onDeleted();
+      discardEdits();
       location.hash = keyAddress(keyspace);
       return 'Key deleted';
     });
@@ -112,7 +121,7 @@ export function KeyPage({
         exists && typeBadge(type),
         h2(renderKeyName(name)),
         toolbar(
-          iconButton('reload', 'Reload key', reload),
+          iconButton('reload', 'Reload key', () => confirmDiscard() && reload()),
           exists && may('del') && iconButton('trash', 'Delete key', remove),
         ),
       ),
@@ -134,12 +143,7 @@ function renderFacts(
   { bytes, expiresAt }: KeySummary,
   changeExpiry: (() => void) | undefined,
 ): Child {
-  const expiry = expiresAt
-    ? span(
-        { title: formatDateTime(expiresAt) },
-        `Expires in ${formatDuration(expiresAt - clusterMs(), 2)}`,
-      )
-    : 'No expiry';
+  const expiry = expiresAt ? ['Expires in ', renderTimeLeft(expiresAt)] : 'No expiry';
   return p(
     { class: 'key-facts' },
     bytes !== undefined && span(`${formatSize(bytes)} per replica`),

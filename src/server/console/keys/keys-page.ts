@@ -5,6 +5,7 @@ import { decodeKeyName, encodeKeyName, type KeyName } from '../api/key-access.ts
 import { keyAddress } from '../shell/addresses.ts';
 import { useUser } from '../shell/contexts.ts';
 import { formatAmount, formatList, formatPercent } from '../text/formatting.ts';
+import { patternOfDeletion } from '../text/value-text.ts';
 import {
   action,
   dropdown,
@@ -102,7 +103,7 @@ function Browser({
       action('Bulk delete…', () =>
         openDialog(BulkDeleteDialog, {
           keyspace,
-          pattern: query.search && scan.pattern,
+          pattern: patternOfDeletion(query.search),
           onChange: refresh,
         }),
       ),

@@ -1,9 +1,8 @@
 // The editor for a string: as text, as formatted JSON or as bytes, with its siblings side by side.
 // Saving changes nothing that the user did not touch, neither the layout of JSON, nor line endings,
-// nor an expiry; as with any write, a value without one gets the default of its keyspace. Saving
-// fails if another client has written the key since it was loaded.
+// nor the expiry. Saving fails if another client has written the key since it was loaded.
 
-import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
+import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import {
   decodeKeyName,
   fetchWholeValue,
@@ -17,6 +16,7 @@ import {
   bytesOfText,
   compactJson,
   detectLineEnding,
+  findSyntaxError,
   formatHexDump,
   indentedJson,
 } from '../text/value-text.ts';
@@ -37,7 +37,10 @@ import {
   span,
   textarea,
 } from '../ui/tags.ts';
+import { confirmDiscard } from '../ui/unsaved-changes.ts';
 import type { OpenKey } from './collection-editor.ts';
+import { reportSyntaxError } from './syntax-error.ts';
+import { useUnsavedEdit } from './unsaved-edit.ts';
 
 type View = 'Text' | 'JSON' | 'Bytes';
 
@@ -54,32 +57,39 @@ const JSON_TOKEN = /("(?:[^"\\\n]|\\.)*"(?: *:)?|-?\d[\d.eE+-]*|\b(?:true|false|
 
 type StringEditorProps = OpenKey & { readonly code: string; readonly loaded: LoadedKey };
 
-export function StringEditor({ keyspace, code, loaded, may, reload }: StringEditorProps): Child {
+export function StringEditor(props: StringEditorProps): Child {
+  const { keyspace, code, may, refresh } = props;
   const [chosenIndex, setChosenIndex] = useState(0);
-  const value = loaded.values[chosenIndex] ?? NO_VALUE;
   const [chosenView, setView] = useState<View>();
-  const [edit, setEdit] = useState<Edit>();
+  const editor = useUnsavedEdit<LoadedKey, Edit>({
+    stored: props.loaded,
+    isSame: (a, b) => describeValues(a) === describeValues(b),
+    differs: (edit, { values }) =>
+      values.length !== 1 || textOfEdit(edit, values[0]?.text ?? '') !== values[0]?.text,
+    refresh,
+  });
+  const { base: loaded, edit } = editor;
+  const value = loaded.values[chosenIndex] ?? loaded.values[0] ?? NO_VALUE;
+  const element = useRef<HTMLFormElement>(null);
   const task = useTask();
-  // An edit survives a reload only if the stored values are the same, as after a change of expiry.
-  useLayoutEffect(() => {
-    setEdit(undefined);
-    setChosenIndex(0);
-  }, [JSON.stringify(loaded.values.map(({ text }) => text))]);
+  useLayoutEffect(() => setChosenIndex(0), [describeValues(loaded)]);
   const state = useMemo(() => computeState(value, edit, chosenView), [value, edit, chosenView]);
   const { bytes, view, views, shown, isWhole, obstacle } = state;
   const mayWrite = may('kv.put');
-  const store = async (content: BlobPart) => {
-    const ttlMs =
-      value.expiresAt === undefined ? undefined : Math.max(1, value.expiresAt - clusterMs());
-    await saveKey(keyspace, code, loaded, { value: content, ttlMs });
-    reload();
-    return 'Saved';
-  };
+  const store = (content: BlobPart) =>
+    saveKey(keyspace, code, loaded, { value: content, ttlMs: chooseTtl(loaded, value) });
   const save = () =>
     task.run(async () => {
-      if (state.isInvalidJson)
-        throw new Error('This is not valid JSON. Correct it, or save it from the Text view');
-      showToast(await store(bytes));
+      const fault = edit?.view === 'JSON' && view === 'JSON' && findSyntaxError(edit.text);
+      if (fault) {
+        const message = `This is not valid JSON (${fault}). Correct it, or save it as Text`;
+        throw reportSyntaxError(message, element.current);
+      }
+      await store(bytes);
+      showToast('Saved');
+      // The old context makes another save fail, unless the key is loaded with this text.
+      const saved = { ...value, bytes, text: state.text, size: bytes.length };
+      await editor.finishSave({ ...loaded, values: [saved] });
     });
   const download = () =>
     task.run(async () => {
@@ -97,16 +107,18 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
     const replaced =
       loaded.values.length > 1 ? `All ${loaded.values.length} stored values` : 'The current value';
     const text = `${replaced} will be replaced with ${file.name} (${formatSize(file.size)}).`;
-    confirm({ title: 'Replace the value?', text, submitText: 'Replace' }, () => store(file));
+    confirm({ title: 'Replace the value?', text, submitText: 'Replace' }, async () => {
+      await store(file);
+      editor.discard();
+      await refresh();
+      return 'Saved';
+    });
   };
-  const choose = (index: number) => {
-    setChosenIndex(index);
-    setEdit(undefined);
-  };
-  const isChanged = (edit !== undefined && state.text !== value.text) || loaded.values.length !== 1;
+  const choose = (index: number) => confirmDiscard() && setChosenIndex(index);
+  const isChanged = editor.isUnsaved || loaded.values.length !== 1;
   const onInput = onText((text) => {
     setView(view);
-    setEdit({ text, view });
+    editor.setEdit({ text, view });
   });
   const isReadOnly = !mayWrite || view === 'Bytes' || obstacle !== undefined;
   const notes = [
@@ -114,7 +126,7 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
     (mayWrite || !isWhole) && obstacle,
   ];
   return form(
-    { class: 'stack', onSubmit: onSubmit(save) },
+    { ref: element, class: 'stack', onSubmit: onSubmit(save) },
     loaded.values.length > 1 && renderSiblings(loaded, chosenIndex, mayWrite ? choose : undefined),
     toolbar(
       segmented(
@@ -137,9 +149,36 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
           input({ type: 'file', class: 'hidden', onChange: upload }),
         ),
       loaded.values.length > 0 && action('Download', download),
-      edit !== undefined && isChanged && small('Unsaved changes'),
+      editor.isUnsaved && small('Unsaved changes'),
     ),
   );
+}
+
+/** Returns a text that is equal for equal values, as far as the editor can change them. */
+function describeValues({ values }: LoadedKey): string {
+  return JSON.stringify(values.map(({ text, size }) => [text, size]));
+}
+
+/** The node can keep only the expiry of the newest sibling. */
+function chooseTtl({ values }: LoadedKey, chosen: LoadedValue): number | 'keep' | undefined {
+  if (chosen === values[0]) return 'keep';
+  return chosen.expiresAt === undefined ? undefined : Math.max(1, chosen.expiresAt - clusterMs());
+}
+
+/** Returns undefined unless the text is a JSON object or array. */
+function indentedStructure(text: string): string | undefined {
+  return /^\s*[[{]/.test(text) ? indentedJson(text) : undefined;
+}
+
+function isCompactJson(text: string): boolean {
+  return indentedStructure(text) !== undefined && compactJson(text) === text;
+}
+
+/** Returns what the user has typed, in the layout and with the line endings of the stored text. */
+function textOfEdit({ text, view }: Edit, stored: string): string {
+  if (view === 'JSON' && isCompactJson(stored) && indentedJson(text) !== undefined)
+    return compactJson(text);
+  return text.replaceAll('\n', detectLineEnding(stored) ?? '\n');
 }
 
 /** Computes what the editor shows and what it would save. */
@@ -147,16 +186,10 @@ function computeState(value: LoadedValue, edit: Edit | undefined, chosenView: Vi
   const isWhole = value.size === value.bytes.length;
   const stored = value.text ?? '';
   const lineEnd = detectLineEnding(stored);
-  const storedJson = /^\s*[[{]/.test(stored) ? indentedJson(stored) : undefined;
+  const storedJson = indentedStructure(stored);
   // The JSON view can be edited only if its layout can be turned back into the stored layout.
-  const isCompact = storedJson !== undefined && compactJson(stored) === stored;
-  const isReversible = isCompact || storedJson === stored;
-  const isInvalidJson =
-    edit?.view === 'JSON' && chosenView === 'JSON' && indentedJson(edit.text) === undefined;
-  let { text } = value;
-  if (edit?.view === 'JSON' && isCompact && indentedJson(edit.text) !== undefined)
-    text = compactJson(edit.text);
-  else if (edit !== undefined) text = edit.text.replaceAll('\n', lineEnd ?? '\n');
+  const isReversible = isCompactJson(stored) || storedJson === stored;
+  const text = edit === undefined ? value.text : textOfEdit(edit, stored);
   const bytes = edit === undefined ? value.bytes : bytesOfText(text ?? '');
   const json = text === undefined || storedJson === undefined ? undefined : indentedJson(text);
   const hasJson = json !== undefined || edit?.view === 'JSON';
@@ -171,7 +204,7 @@ function computeState(value: LoadedValue, edit: Edit | undefined, chosenView: Vi
   if (!isWhole) obstacle = `only the first ${formatSize(bytes.length)} are shown`;
   else if (lineEnd === undefined) obstacle = 'mixed line endings cannot be edited here';
   else if (view === 'JSON' && !isReversible) obstacle = 'indented for reading; edit it as Text';
-  return { text, bytes, view, views, shown, isWhole, obstacle, isInvalidJson };
+  return { text, bytes, view, views, shown, isWhole, obstacle };
 }
 
 /** Renders the text of a value. Without `onInput` it cannot be changed. */

@@ -6,6 +6,8 @@ import {
   detectLineEnding,
   formatHexDump,
   indentedJson,
+  locateSyntaxError,
+  patternOfDeletion,
   textOfBytes,
   visiblePieces,
 } from './value-text.ts';
@@ -60,4 +62,16 @@ test('invisible characters are shown as escapes', () => {
     { text: 'c', isEscape: false },
   ]);
   deepEqual(visiblePieces('مفتاح 👩‍👧'), [{ text: 'مفتاح 👩‍👧', isEscape: false }]);
+});
+
+test('a syntax error is found by its line and column, even if they are out of range', () => {
+  const locate = (message: string) => locateSyntaxError('[\n  1,\n  tru\n]', message);
+  deepEqual(locate('at line 2 column 4'), { line: 2, offset: 5, excerpt: '1,' });
+  deepEqual(locate('at line 4 column 0'), { line: 3, offset: 12, excerpt: 'tru' });
+  deepEqual(locate('(line 1 column 99)'), { line: 1, offset: 1, excerpt: '[' });
+  equal(locate('the key has another type'), undefined);
+});
+
+test('a bulk delete takes a searched text as a prefix, and a pattern as it is', () => {
+  deepEqual(['user:', '*:old', ''].map(patternOfDeletion), ['user:*', '*:old', '']);
 });

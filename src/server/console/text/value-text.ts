@@ -3,9 +3,12 @@
 
 /** Maximum indentation depth of JSON. Deeper levels are not indented further. */
 const INDENTS_MAX = 20;
+/** The characters that are quoted on each side of a syntax error. */
+const EXCERPT_REACH = 40;
 const ROW_BYTES = 16;
 /** Maximum number of hex dump rows, which is 64 KiB. */
 const ROWS_MAX = 4_096;
+const GLOB_MARK = /[*?[\\]/;
 const JSON_PART = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
 /** Matches characters that are invisible or change the text direction. */
 const INVISIBLE = /[\p{Cc}\u200b\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/u;
@@ -30,7 +33,12 @@ export function escapeGlob(text: string): string {
 /** Returns the pattern for a search: a glob as it is, or else a match anywhere in the name. */
 export function patternOfSearch(search: string): string {
   if (search === '') return '*';
-  return /[*?[\\]/.test(search) ? search : `*${search}*`;
+  return GLOB_MARK.test(search) ? search : `*${search}*`;
+}
+
+/** Returns the pattern that a bulk delete offers after a search. A plain text is a prefix. */
+export function patternOfDeletion(search: string): string {
+  return search === '' || GLOB_MARK.test(search) ? search : `${search}*`;
 }
 
 /**
@@ -46,16 +54,37 @@ export function textOfBytes(bytes: Uint8Array, isBeginning = false): string | un
   }
 }
 
+/** Returns the parser's message, or undefined if the text is JSON. */
+export function findSyntaxError(text: string): string | undefined {
+  try {
+    JSON.parse(text);
+    return undefined;
+  } catch (error) {
+    return (error as SyntaxError).message;
+  }
+}
+
+/** Returns the place in a text that a parser's message names by its line and column. */
+export function locateSyntaxError(text: string, message: string) {
+  const [, named, column] = (/\bline (\d+) column (\d+)/.exec(message) ?? []).map(Number);
+  if (named === undefined || column === undefined) return undefined;
+  // Column 0 stands for the line feed before the line.
+  const isAtLineFeed = column === 0 && named > 1;
+  const line = isAtLineFeed ? named - 1 : named;
+  const lines = text.split('\n');
+  const faulty = lines[line - 1] ?? '';
+  const start = lines.slice(0, line - 1).reduce((sum, { length }) => sum + length + 1, 0);
+  const at = isAtLineFeed ? faulty.length : Math.min(Math.max(0, column - 1), faulty.length);
+  const excerpt = faulty.slice(Math.max(0, at - EXCERPT_REACH), at + EXCERPT_REACH).trim();
+  return { line, offset: start + at, excerpt };
+}
+
 /**
  * Pretty-prints JSON, or returns undefined if the text is not JSON. JSON.parse() only validates it,
  * because it would round large numbers.
  */
 export function indentedJson(text: string): string | undefined {
-  try {
-    JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  if (findSyntaxError(text) !== undefined) return undefined;
   let depth = 0;
   const line = () => `\n${'  '.repeat(Math.min(depth, INDENTS_MAX))}`;
   return text.replace(JSON_PART, (part) => {

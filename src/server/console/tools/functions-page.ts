@@ -64,7 +64,7 @@ export function FunctionsPage(): Child {
           ...(library ? ['REPLACE'] : []),
           values('source'),
         ]);
-        loaded.reload();
+        await loaded.refresh();
         return `Library ${textOf(name)} loaded`;
       },
     });

@@ -55,8 +55,8 @@ export function UsersPage(): Child {
     [],
   );
   const edit = (user?: User) => {
-    const onSaved = () => {
-      loaded.reload();
+    const onSaved = async () => {
+      await loaded.refresh();
       current.reload();
     };
     openDialog(UserDialog, { user, taken: loaded.data?.map(({ name }) => name) ?? [], onSaved });
@@ -124,7 +124,7 @@ interface UserDialogProps {
   /** Undefined for a new user. */
   readonly user: User | undefined;
   readonly taken: readonly string[];
-  readonly onSaved: () => void;
+  readonly onSaved: () => Promise<void>;
 }
 
 function UserDialog({ user, taken, onSaved }: UserDialogProps): Child {
@@ -154,7 +154,7 @@ function UserDialog({ user, taken, onSaved }: UserDialogProps): Child {
       ...rules.split(/[ \n]+/).filter(Boolean),
     ]);
     if (name === current.user && password !== '') logIn(name, password);
-    onSaved();
+    await onSaved();
     return 'User saved';
   };
   const keyspaces = [

@@ -6,6 +6,7 @@ import { renderError, toolbar } from './components.ts';
 import { type FormValues, onSubmit, useTask } from './hooks.ts';
 import { icon } from './icons.ts';
 import { button, type Child, div, form, h2, p, tag, use } from './tags.ts';
+import { useUnsavedChanges } from './unsaved-changes.ts';
 
 const TOAST_MS = 4_000;
 
@@ -82,6 +83,10 @@ export function confirm(
 function Dialog({ title, body, submitText, isDangerous, isDisabled, submit }: DialogProps): Child {
   const element = useRef<HTMLDialogElement>(null);
   const task = useTask();
+  const [isEdited, setEdited] = useState(false);
+  // A submit may open another page itself.
+  const hasUnsavedChanges = isEdited && !task.isRunning;
+  useUnsavedChanges({ hasUnsavedChanges, discard: () => setEdited(false) });
   useLayoutEffect(() => {
     const shown = element.current;
     shown?.showModal();
@@ -98,7 +103,13 @@ function Dialog({ title, body, submitText, isDangerous, isDisabled, submit }: Di
   return tag('dialog')(
     { ref: element, 'aria-labelledby': 'dialog-title', onCancel: closeDialog },
     form(
-      { onSubmit: onSubmit(run), autocomplete: 'off' },
+      {
+        onSubmit: onSubmit(run),
+        onInput: () => setEdited(true),
+        // What is typed during a submit would vanish with the dialog.
+        onBeforeInput: (event: Event) => task.isRunning && event.preventDefault(),
+        autocomplete: 'off',
+      },
       h2({ id: 'dialog-title' }, title),
       div({ class: 'dialog-body' }, body, renderError(task.error)),
       toolbar(

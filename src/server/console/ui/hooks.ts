@@ -9,6 +9,11 @@ export interface Loaded<T> {
   readonly error: unknown;
   readonly isLoading: boolean;
   readonly reload: () => void;
+  /**
+   * Like reload(), but resolves with whether it has succeeded. An editor waits for that after a
+   * write, so that the next edit does not begin from the old value.
+   */
+  readonly refresh: () => Promise<boolean>;
 }
 
 /**
@@ -20,23 +25,31 @@ export function useLoaded<T>(
   inputs: readonly unknown[],
   everyMs?: number,
 ): Loaded<T> {
-  const [state, setState] = useState<Omit<Loaded<T>, 'reload'>>({
+  const [state, setState] = useState<Omit<Loaded<T>, 'reload' | 'refresh'>>({
     data: undefined,
     error: undefined,
     isLoading: true,
   });
   const [reloadCount, setReloadCount] = useState(0);
+  const waiting = useRef(new Set<(hasSucceeded: boolean) => void>()).current;
+  const settle = (waiters: readonly ((hasSucceeded: boolean) => void)[], hasSucceeded: boolean) => {
+    for (const resolve of waiters) if (waiting.delete(resolve)) resolve(hasSucceeded);
+  };
+  useEffect(() => () => settle([...waiting], false), []);
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
     let timer = 0;
     const attempt = async () => {
+      // Only a load that begins after a write is sure to show it.
+      const waiters = [...waiting];
       const outcome = await load(signal).then(
         (data) => ({ data, error: undefined }),
         (error: unknown) => ({ error }),
       );
       if (signal.aborted) return;
       setState((before) => ({ ...before, ...outcome, isLoading: false }));
+      settle(waiters, outcome.error === undefined);
       if (everyMs !== undefined && !isRefused(outcome.error)) timer = setTimeout(poll, everyMs);
     };
     const poll = () => {
@@ -51,7 +64,12 @@ export function useLoaded<T>(
       clearTimeout(timer);
     };
   }, [reloadCount, everyMs, ...inputs]);
-  return { ...state, reload: () => setReloadCount((before) => before + 1) };
+  const reload = () => setReloadCount((before) => before + 1);
+  const refresh = () => {
+    reload();
+    return new Promise<boolean>((resolve) => waiting.add(resolve));
+  };
+  return { ...state, reload, refresh };
 }
 
 /** Polls a route of the HTTP API. Nothing is requested while `path` is undefined. */

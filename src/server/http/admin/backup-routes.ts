@@ -24,6 +24,10 @@ import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 const BODY_BYTES_MAX = 64 * 1024 * 1024;
 
 const TIME_HEADER = { 'X-Kvorum-Time': text('The `time` for a restore that starts now.') };
+const UNSEEN_HEADER = {
+  'X-Kvorum-Unseen': text('With `partial`, the data centers whose last writes may be missing.'),
+};
+const partial = optional(boolean('Do without data centers that are away, if a majority is up.'));
 export const NEXT_HEADER = {
   'X-Kvorum-Next': text('`from` of the next portion; absent on the last portion.'),
 };
@@ -40,10 +44,14 @@ export const BACKUP_ROUTES = [
     summary: 'Get slot digests, which show whether a slot has changed',
     description: '8 bytes for each slot: 0 if it is empty, all ones if its replicas differ.',
     params: KeyspaceParams,
-    returns: ['131,072 bytes.', BYTES, TIME_HEADER],
+    query: Type.Object({ partial }),
+    returns: ['131,072 bytes.', BYTES, { ...TIME_HEADER, ...UNSEEN_HEADER }],
     problems: NO_KEYSPACE,
-    async run({ node, keyspace, reply }) {
-      const { digests, time } = await node.backup.survey(keyspace.number);
+    async run({ node, keyspace, query, reply }) {
+      const survey = await node.backup.survey(keyspace.number, { isPartial: query.partial });
+      const { digests, time, unseenDataCenters } = survey;
+      const unseen = unseenDataCenters.map(encodeURIComponent).join();
+      if (query.partial) reply.header('x-kvorum-unseen', unseen);
       reply.header('x-kvorum-time', String(time));
       return reply.type('application/octet-stream').send(digests);
     },
@@ -53,13 +61,16 @@ export const BACKUP_ROUTES = [
     summary: 'Get all keys of the given slots with their siblings, one portion at a time',
     isLogged: true,
     params: KeyspaceParams,
-    query: exactObject(PORTION_QUERY),
+    query: exactObject({ ...PORTION_QUERY, partial }),
     returns: ['A portion.', BYTES, NEXT_HEADER],
     problems: NO_KEYSPACE,
     async run({ node, keyspace: { number: keyspace }, query, reply }) {
       return sendPortion(
         reply,
-        await node.backup.copies({ keyspace, ...parsePortionQuery(query) }),
+        await node.backup.copies(
+          { keyspace, ...parsePortionQuery(query) },
+          { isPartial: query.partial },
+        ),
       );
     },
   }),

@@ -3,7 +3,7 @@
 
 import { messageOf } from '../../../base/errors.ts';
 import { databaseOf, findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { parseDefinition } from '../../../parts/search/definition.ts';
+import { parseRecordedDefinition } from '../../../parts/search/definition.ts';
 import type { DefinitionOutcome, SavedIndex } from '../../api/maintenance.ts';
 import type { Call } from '../route.ts';
 
@@ -25,7 +25,7 @@ export async function restoreIndex(
   const { keyspace, words } = saved;
   let verdict: DefinitionVerdict = { result: 'refused', why: 'the node is starting' };
   try {
-    const { name } = parseDefinition(words.map((word) => Buffer.from(word, 'latin1')));
+    const { name } = parseRecordedDefinition(words);
     const database = databaseOf(findKeyspace(store.keyspaces, keyspace));
     await store.search?.definitions.update({ database, name }, (known) => {
       if (known === undefined) verdict = { result: 'written' };

@@ -14,6 +14,7 @@ import {
   JoinBody,
   JoinDiskQuery,
   JoinResponse,
+  LossResponse,
   PartitionBody,
   PlanBody,
   PlanResponse,
@@ -29,6 +30,12 @@ import { NO_KEYSPACE, route } from '../route.ts';
 const NameParams = Type.Object({ name: text() });
 const force = optional(
   boolean('Confirms a change that discards replicas, or that lacks disk space.'),
+);
+const discard = optional(
+  Type.String({
+    minLength: 1,
+    description: 'Keyspaces that lose all their keys with a data center, and stay empty: a,b.',
+  }),
 );
 const ForceQuery = Type.Object({ force });
 
@@ -193,20 +200,48 @@ export const MEMBER_ROUTES = [
     id: 'recoverCluster',
     summary: 'Appoint new voters after a majority has died or lost its disks',
     description:
-      'Rejected while enough voters can still vote. Lost voters are ignored if they return.',
+      'Rejected while enough voters can still vote, unless a whole data center is lost. Lost ' +
+      'voters are ignored if they return.',
     query: exactObject({
       force,
       lost: optional(Type.String({ minLength: 1, description: 'Names of dead members: n1,n2.' })),
+      discard,
     }),
     returns: ['The cluster has new voters, and the named members are lost.', TopologyResponse],
     ...MIGRATES,
     async run({ node, query, view }) {
       // A node that is not admitted hears no member, so it would take them all for dead.
       if (view.stage() === 'suspended') throw notReady('suspended');
-      const names = query.lost?.split(',').map((name) => name.trim()) ?? [];
+      const names = splitNames(query.lost);
       requireMembers(node, names);
-      await node.members.recover(names, confirm(query));
-      return node.members.report();
+      const confirmation = { ...confirm(query), discard: splitNames(query.discard) };
+      return await reportChange(node, node.members.recover(names, confirmation));
+    },
+  }),
+  route('POST /v1/lost-data-centers', {
+    id: 'giveUpDataCenters',
+    summary: 'Give up data centers that are lost for good',
+    description:
+      'Their nodes are declared lost, and all keyspaces drop their copies there. New voters are ' +
+      'appointed if too few are left. Rejected while one of their nodes is alive.',
+    query: exactObject({
+      names: Type.String({ minLength: 1, description: 'Names of data centers: east,north.' }),
+      discard,
+      force: optional(boolean('Confirms the loss.')),
+      dryRun: optional(boolean('Only report what may be lost.')),
+    }),
+    returns: ['What may be lost. The request is idempotent.', LossResponse],
+    status: 202,
+    problems: { ...FAILURES, ...NO_KEYSPACE },
+    async run({ node, query, view }) {
+      if (view.stage() === 'suspended') throw notReady('suspended');
+      const { outcome, ...report } = await node.members.giveUpDataCenters(splitNames(query.names), {
+        ...confirm(query),
+        discard: splitNames(query.discard),
+        isDryRun: query.dryRun === true,
+      });
+      if (outcome !== undefined) requireDecided(outcome);
+      return report;
     },
   }),
 ];
@@ -230,6 +265,10 @@ function parseStorage(query: Json<Type.TObject<typeof JoinDiskQuery>>): JoiningN
     disk: { id, totalBytes, freeBytes, reservedBytes, liveBytes: 0, deadBytes: 0 },
     processes,
   };
+}
+
+function splitNames(list: string | undefined): string[] {
+  return list?.split(',').map((name) => name.trim()) ?? [];
 }
 
 function confirm(query: Json<typeof ForceQuery>): Confirmation {

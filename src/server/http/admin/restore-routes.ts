@@ -3,10 +3,15 @@
 
 import Type from 'typebox';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { SlotSet } from '../../../base/slot-set.ts';
 import { findKeyspace, type Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { RestoreSources, UnfinishedRestoresResponse } from '../../api/loads.ts';
+import {
+  RestoreSources,
+  RestoreSurveyResponse,
+  UnfinishedRestoresResponse,
+} from '../../api/loads.ts';
 import { exactObject, text } from '../../api/schema.ts';
-import { NO_KEYSPACE, route } from '../route.ts';
+import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 
 export const RESTORE_ROUTES = [
   route('GET /v1/restores', {
@@ -21,6 +26,19 @@ export const RESTORE_ROUTES = [
         return source === undefined ? [] : [[name, source] as const];
       });
       return { sources: Object.fromEntries(named) };
+    },
+  }),
+  route('GET /v1/restores/:keyspace', {
+    id: 'surveyRestore',
+    summary: 'Find the slots in which keys may have been deleted since a restore began',
+    description: 'The result stays valid only during a load, which makes purges wait.',
+    params: KeyspaceParams,
+    returns: ['The slots.', RestoreSurveyResponse],
+    problems: NO_KEYSPACE,
+    async run({ node, keyspace }) {
+      const { dated, doubtful, time } = await node.loads.restores.survey(keyspace.number);
+      const encode = (slots: SlotSet) => slots.toBits().toString('base64');
+      return { time, dated: encode(dated), doubtful: encode(doubtful) };
     },
   }),
   route('POST /v1/restores', {

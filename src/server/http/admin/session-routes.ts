@@ -8,6 +8,7 @@ import type { Account } from '../../../redis/auth/access-control.ts';
 import { exactObject, optional, text } from '../../api/schema.ts';
 import { CommandsResponse, SessionResponse } from '../../api/session.ts';
 import { COMMANDS } from '../../resp/command-table.ts';
+import { mayReadAllKeys } from '../feed/feed-rights.ts';
 import { parseKey } from '../keys/key-request.ts';
 import { NO_KEYSPACE, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
@@ -41,6 +42,7 @@ export const SESSION_ROUTE = route('GET /v1/session', {
       isOpen: view.resp.info.access.initialAccount.user !== undefined,
       commands: allowedCommands(rights, where, key),
       keyPatterns: keyPatternsOf(account),
+      mayReadAllKeys: mayReadAllKeys(rights, where === undefined ? 'all' : [where.number]),
       keyspaces: keyspaces.filter((each) => mayUse(rights, each)),
     };
   },

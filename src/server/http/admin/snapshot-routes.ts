@@ -69,6 +69,7 @@ export const SNAPSHOT_ROUTES = [
         renewEveryMs: SNAPSHOT_RENEWAL_MS,
         keyspaces: reports.map((report) => withOptions(view.keyspaceFormat, report)),
         withoutMajority: taken.withoutMajority.map(({ name }) => name),
+        unseenDataCenters: taken.unseenDataCenters,
         isBaseRetained:
           consumer !== undefined && node.feed.consumers.isRetained(consumer, baseAtMs),
       };

@@ -7,6 +7,7 @@ import {
   judgeHealth,
   severityOf,
 } from '../../../cluster/node/conditions/condition.ts';
+import { reportExtents } from '../../../cluster/node/served-requests.ts';
 import { exactObject, optional, text } from '../../api/schema.ts';
 import { HealthResponse, ReadinessResponse, StatusResponse } from '../../api/status.ts';
 import { withLocations } from '../../reports/backup-history.ts';
@@ -75,6 +76,7 @@ async function statusPage(node: RunningNode, view: NodeView) {
   const { isInMinority, moves, partitions } = node.members.report();
   const served = node.served();
   const conditions = node.conditions();
+  const dataCenters = node.dataCenters();
   const names = new Map(status.members.map(({ id, name }) => [id, name]));
   return {
     clusterId: status.clusterId,
@@ -83,11 +85,13 @@ async function statusPage(node: RunningNode, view: NodeView) {
     self: { id: status.self as string, name: view.name, stage: view.stage() },
     isInMinority,
     isServing: status.isServing,
-    ...served,
+    hasQuorum: served.hasQuorum,
+    ...reportExtents(served),
     verdict: judgeHealth(conditions, served),
     conditions: conditions.map((each) => ({ ...each, severity: severityOf(each) })),
     warnings: conditions.flatMap(convertToWarning),
     members: status.members,
+    dataCenters: dataCenters.length === 0 ? undefined : dataCenters,
     owners: status.owners.map(
       ({ from, to, owner }) => [from, to, names.get(owner) ?? owner] as const,
     ),

@@ -1,6 +1,7 @@
 // Formats the events of the change feed as JSON lines (api/feed.ts). An existing key has the lines
 // of an export.
 
+import type { ValueType } from '../../../base/data-types.ts';
 import type { FeedEvent } from '../../../cluster/node/feed/change-feed.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import type { Pages } from '../../../parts/datatypes/tree/pages.ts';
@@ -16,8 +17,8 @@ export interface LineOptions {
   readonly keyspace: string;
   readonly hasValues: boolean;
   readonly spools: SpoolSpace;
-  /** A JSON document that the user may not read appears as deleted. */
-  readonly mayReadDocument: (key: Buffer) => boolean;
+  /** Throws if the user may not read this value. */
+  readonly authorizeValue: (key: Buffer, type: ValueType) => void;
 }
 
 /** Yields the lines in batches. Each batch must be consumed before the next. */
@@ -48,16 +49,20 @@ export async function* formatChanges(
 function* formatKey(
   { key, values }: Extract<FeedEvent, { kind: 'key' }>,
   pages: Pages,
-  { keyspace, hasValues, mayReadDocument }: LineOptions,
+  { keyspace, hasValues, authorizeValue }: LineOptions,
 ): Generator<string> {
   const [newest] = values;
-  if (newest === undefined || (typeOfValue(newest) === 'json' && !mayReadDocument(key))) {
+  if (newest === undefined) {
     yield formatLine({ keyspace, key: toJsonBytes(key), deleted: true });
-  } else if (!hasValues) {
+    return;
+  }
+  const type = typeOfValue(newest);
+  authorizeValue(key, type);
+  if (!hasValues) {
     // A key exists until its last sibling expires.
     const expiries = values.map(({ expiresAt }) => expiresAt);
     const expiresAt = expiries.includes(0) ? undefined : formatExpiry(Math.max(...expiries));
-    yield formatLine({ keyspace, key: toJsonBytes(key), type: typeOfValue(newest), expiresAt });
+    yield formatLine({ keyspace, key: toJsonBytes(key), type, expiresAt });
   } else if (newest.isCollection) {
     // A field is sent with its expiry until the leader has expired it, which is another change.
     for (const piece of decodeCollection({ ...newest, keyspace, key }, pages, 0))

@@ -1,7 +1,10 @@
 // Routes that read the change feed of a keyspace, and list and remove its consumers.
 
 import Type from 'typebox';
+import { printable } from '../../../base/byte-text.ts';
+import type { ValueType } from '../../../base/data-types.ts';
 import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
+import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { ChangesRequest, ConsumersResponse, type JsonBytes } from '../../api/feed.ts';
 import { text } from '../../api/schema.ts';
 import { withLocations } from '../../reports/backup-history.ts';
@@ -11,14 +14,18 @@ import { sendPieces } from '../response-body.ts';
 import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 import { accountOf, recordDenial } from '../route-rights.ts';
 import { formatChanges } from './change-lines.ts';
+import {
+  type FeedUse,
+  findMissingCommand,
+  mayReadKey,
+  mayReadValue,
+  READ_COMMANDS,
+} from './feed-rights.ts';
 
 const LINES_TYPE = 'application/x-ndjson';
-/** The feed shows what these commands show. A consumer needs all of them. */
-const VALUE_COMMANDS = ['get', 'hgetall', 'lrange', 'smembers', 'zrange', 'xrange'];
-/** A consumer without this right still gets the values of the other types. */
-const DOCUMENT_COMMAND = 'json.get';
 const BODY_BYTES_MAX = 512 * 1024;
 const PREFIX_BYTES_MAX = 16 * 1024;
+const KEY_BYTES_SHOWN = 100;
 /** Up to this size a page is complete before it is sent, so that a failure has a status. */
 const HELD_BYTES_MAX = 1024 * 1024;
 /** A client that reads nothing for this long loses its connection, and with it its spool. */
@@ -41,6 +48,7 @@ export const FEED_ROUTES = [
     returns: ['JSON lines.', { content: { [LINES_TYPE]: { schema: text() } } }],
     problems: {
       ...NO_KEYSPACE,
+      403: 'The user lacks a right, such as the read command for the type of the next key.',
       409: 'A member runs a release without the change feed.',
       410: 'The cursor has expired. Start without a cursor.',
     },
@@ -48,18 +56,20 @@ export const FEED_ROUTES = [
       const { values: hasValues = true, from = 'copy', waitMs = 0, retentionSeconds } = body;
       const account = accountOf(request);
       const database = databaseOf(keyspace);
-      const keyspaces = [database];
-      const commands = hasValues ? VALUE_COMMANDS : ['scan'];
-      const authorize = () => {
-        const object = commands.find((command) => account.rights.denial({ command, keyspaces }));
-        if (object === undefined) return account.rights;
-        throw recordDenial(request, view.resp.info.access, { account, reason: 'command', object });
+      const deny = (object: string) => {
+        return recordDenial(request, view.resp.info.access, { account, reason: 'command', object });
       };
-      let rights = authorize();
-      const mayRun = (command: string, key: Buffer) => {
+      const authorize = (): FeedUse => {
+        const use = { rights: account.rights, database, hasValues };
+        const missing = findMissingCommand(use);
+        if (missing !== undefined) throw deny(missing);
+        return use;
+      };
+      let authorized = authorize();
+      const currentUse = () => {
         // The user may have changed while the request was waiting.
-        if (rights !== account.rights) rights = authorize();
-        return !rights.denial({ command, keys: [{ key, reads: true, writes: false }], keyspaces });
+        if (authorized.rights !== account.rights) authorized = authorize();
+        return authorized;
       };
       const events = node.feed.read({
         name: body.consumer,
@@ -71,14 +81,18 @@ export const FEED_ROUTES = [
         waitMs,
         prefix: parsePrefix(body.prefix ?? ''),
         hasValues,
-        mayRead: (key) => commands.every((command) => mayRun(command, key)),
+        mayRead: (key) => mayReadKey(currentUse(), key),
+        isRefused: (key, newest) => !mayReadValue(currentUse(), key, typeOfValue(newest)),
         isCancelled: () => request.socket.destroyed || view.stage() === 'stopping',
       });
       const batches = formatChanges(events, {
         keyspace: keyspace.name,
         hasValues,
         spools: view.resp.spools,
-        mayReadDocument: (key) => !hasValues || mayRun(DOCUMENT_COMMAND, key),
+        authorizeValue(key, type) {
+          if (mayReadValue(currentUse(), key, type)) return;
+          throw explainDenial(deny(READ_COMMANDS[type]), key, type);
+        },
       });
       reply.raw.setTimeout(STALL_MS, () => reply.raw.destroy());
       // The response is over, so nobody could be told that its spool has failed to close.
@@ -125,6 +139,15 @@ export const FEED_ROUTES = [
     },
   }),
 ];
+
+function explainDenial({ status, code, message }: Problem, key: Buffer, type: ValueType): Problem {
+  const name = printable(key.subarray(0, KEY_BYTES_SHOWN));
+  const why = `${message}, which the change feed needs for the ${type} key "${name}"`;
+  const fix =
+    `Allow it (ACL SETUSER … +${READ_COMMANDS[type]}), and resume from the last cursor. ` +
+    'Or read the keys without their values.';
+  return new Problem({ status, code, message: why, fix });
+}
 
 /** Throws BAD_REQUEST. */
 function parsePrefix(prefix: JsonBytes): Buffer {

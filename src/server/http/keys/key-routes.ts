@@ -35,6 +35,7 @@ import { text } from '../../api/schema.ts';
 import { dataCenterCounts } from '../../reports/explanation-text.ts';
 import { issuerOf } from '../abandoned-requests.ts';
 import {
+  badRequest,
   conditionFailed,
   noSuchKey,
   Problem,
@@ -139,8 +140,12 @@ export const KEY_ROUTES = [
       413: 'The value is larger than 16 MiB, or the object exceeds the limit of the keyspace.',
     },
     run(call) {
-      const { ttl } = call.query;
-      const expiresAt = ttl === undefined ? 'default' : call.view.store.wallMs() + ttl;
+      const { ttl, keepTtl } = call.query;
+      if (keepTtl && ttl !== undefined) {
+        throw badRequest('ttl and keepTtl exclude each other', 'Send only one of them.');
+      }
+      const withoutTtl = keepTtl ? 'keep' : 'default';
+      const expiresAt = ttl === undefined ? withoutTtl : call.view.store.wallMs() + ttl;
       return write(call, { kind: 'put', value: call.bytes, expiresAt });
     },
   }),

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import Type from 'typebox';
 import { LEVEL_NAMES } from '../../../dynamo/protocol/consistency-level.ts';
 import type { LiveValue } from '../../../dynamo/protocol/request.ts';
-import { exactObject, optional, text } from '../../api/schema.ts';
+import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import { bytePieces, encodedFieldPieces, type Pieces } from '../response-body.ts';
 import { KeyspaceParams } from '../route.ts';
 
@@ -38,6 +38,7 @@ export const WriteQuery = exactObject({
       description: 'Milliseconds until the value expires; defaults to the TTL of the keyspace.',
     }),
   ),
+  keepTtl: optional(boolean('Keeps the expiry of the existing value, as KEEPTTL does.')),
   encoding: KeyEncoding,
 });
 

@@ -12,7 +12,8 @@ import type { ProcessView } from '../process-view.ts';
 
 /**
  * A value, or an object with a value for each value of the only label. Undefined values are
- * omitted. With several labels, it is an array with the labels of each series whose value is 1.
+ * omitted. With several labels, it is an array with the labels and the `value` of each series,
+ * which is 1 by default.
  */
 export type Reading = number | object | undefined;
 

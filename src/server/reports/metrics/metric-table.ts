@@ -10,6 +10,7 @@ import { findKeyspaceByNumber } from '../../../dynamo/protocol/keyspace.ts';
 import type { ProcessView } from '../process-view.ts';
 import { readinessOf } from '../readiness.ts';
 import { BACKUP_ROWS } from './backup-metrics.ts';
+import { DATA_CENTER_ROWS } from './data-center-metrics.ts';
 import { ENGINE_ROWS } from './engine-metrics.ts';
 import { countsOf, defineMetrics, type MetricRow, mapValues } from './metric-row.ts';
 
@@ -521,6 +522,7 @@ export const METRIC_ROWS: readonly MetricRow[] = [
   NODE_ROWS,
   GOSSIP_ROWS,
   CONDITION_ROWS,
+  DATA_CENTER_ROWS,
   ENGINE_ROWS,
   RESP_ROWS,
 ].flat();

@@ -4,11 +4,8 @@
 
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client';
-import {
-  type Histogram,
-  LATENCY_BOUNDS_MS,
-  type NodeMetrics,
-} from '../../../cluster/node/metrics.ts';
+import type { NodeMetrics } from '../../../cluster/node/metrics.ts';
+import { type Histogram, LATENCY_BOUNDS_MS } from '../../../dynamo/admission/latency-histogram.ts';
 import type { ProcessView } from '../process-view.ts';
 import type { Reading } from './metric-row.ts';
 import { HISTOGRAM_ROWS, METRIC_ROWS } from './metric-table.ts';
@@ -64,7 +61,7 @@ function samplesOf(labelNames: readonly string[], reading: Reading) {
   if (Array.isArray(reading)) {
     // Prometheus rejects a series that occurs twice.
     const distinct = new Map(reading.map((labels) => [JSON.stringify(labels), labels]));
-    return [...distinct.values()].map((labels) => ({ labels, value: 1 }));
+    return [...distinct.values()].map(({ value = 1, ...labels }) => ({ labels, value }));
   }
   return Object.entries(reading).flatMap(([labelValue, value]) => {
     return value === undefined ? [] : { labels: { [labelNames[0] as string]: labelValue }, value };

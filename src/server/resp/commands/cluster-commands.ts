@@ -10,6 +10,7 @@ import {
 } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
 import type { ClusterStatus, MemberStatus } from '../../../cluster/node/status.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
@@ -361,5 +362,6 @@ function rangesByOwner({ owners }: ClusterStatus): Map<NodeId, Range[]> {
 function countStoredKeys(call: ClientCall, slot: Slot): MaybePromise<number> {
   const { keyspace, store, transaction } = call;
   const count = () => store.countKeysInSlot(keyspace, slot);
-  return transaction ? count() : (store.whenApplied(keyspace)?.then(count) ?? count());
+  const applying = transaction ? undefined : store.whenCountable(keyspace, SlotSet.of([slot]));
+  return applying?.then(count) ?? count();
 }

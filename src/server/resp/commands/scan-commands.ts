@@ -297,11 +297,13 @@ function pageOf(call: ClientCall, request: PageRequest): Promise<KeyPage> {
   return isInTransaction(call) ? listInTransaction(call, request.from, listStored) : listStored();
 }
 
-function countStoredKeys(call: ClientCall): Promise<number> | number {
+async function countStoredKeys(call: ClientCall): Promise<number> {
   const { keyspace, store, server } = call;
-  if (server.redirect !== 'moved') return store.countKeys(keyspace);
+  if (server.redirect !== 'moved') return await store.countKeys(keyspace);
+  const slots = ownSlots(call);
+  await store.whenCountable(keyspace, slots);
   let count = 0;
-  for (const slot of ownSlots(call)) count += store.countKeysInSlot(keyspace, slot);
+  for (const slot of slots) count += store.countKeysInSlot(keyspace, slot);
   return count;
 }
 

@@ -7,7 +7,7 @@ import type { IndexName } from '../../../cluster/node/search/index-definitions.t
 import type { SearchIndexes } from '../../../cluster/node/search/search-indexes.ts';
 import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
-import { parseDefinition } from '../../../parts/search/definition.ts';
+import { parseDefinition, parseRecordedDefinition } from '../../../parts/search/definition.ts';
 import { abbreviate, SearchError } from '../../../parts/search/option-reader.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import { parseSearchRequest } from '../../../parts/search/search-request.ts';
@@ -22,6 +22,13 @@ import {
   OK,
   type Reply,
 } from '../../../redis/commands/replies/reply.ts';
+import {
+  checkIndexRights,
+  findReadableKeys,
+  IndexDenial,
+  mayDeleteDocument,
+  recheckQuery,
+} from '../../../redis/commands/search/index-rights.ts';
 import { infoReply, searchReply } from '../../../redis/commands/search/search-replies.ts';
 import { inBatches, TimeSlices } from '../../../redis/commands/time-slices.ts';
 import { KEYLESS } from '../../../redis/commands/trait-families.ts';
@@ -38,7 +45,6 @@ const DELETED_KEYS_MAX = 1_000;
 
 /** Limits the evaluation of a query without TIMEOUT. A scan of a million vectors takes a second. */
 const DEFAULT_TIMEOUT_MS = 60_000;
-const COUNT_ALL = ['*', 'LIMIT', '0', '0'].map(toBuffer);
 
 // Libraries compare these texts with those of Redis.
 const INDEX_EXISTS = new SearchError('Index already exists');
@@ -152,6 +158,8 @@ export const SEARCH_COMMANDS = serverCommands(
       try {
         return await row.run(call, search);
       } catch (thrown) {
+        if (thrown instanceof IndexDenial)
+          call.effects.recordDenial('key', undefined, thrown.pattern);
         if (thrown instanceof SearchError) return errorWithBytes(thrown.message);
         throw thrown;
       }
@@ -161,7 +169,7 @@ export const SEARCH_COMMANDS = serverCommands(
 
 async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const name = indexNameOf(call);
-  parseDefinition(call.args.slice(1));
+  checkIndexRights(call, parseDefinition(call.args.slice(1)));
   await search.definitions.update(name, (words) => {
     if (words !== undefined) throw INDEX_EXISTS;
     return call.args.slice(1).map(toByteString);
@@ -179,8 +187,9 @@ async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Repl
   }
   await search.definitions.update(name, (words) => {
     if (words === undefined) throw UNKNOWN_INDEX;
+    checkIndexRights(call, parseRecordedDefinition(words));
     const altered = [...words, ...fields];
-    parseDefinition(altered.map(toBuffer));
+    parseRecordedDefinition(altered);
     return altered;
   });
   search.build(name);
@@ -196,6 +205,7 @@ async function dropIndex(call: ClientCall, search: SearchIndexes, deletesDocumen
   }
   await search.definitions.update(name, (words) => {
     if (words === undefined) throw UNKNOWN_INDEX;
+    checkIndexRights(call, parseRecordedDefinition(words));
     return undefined;
   });
   return OK;
@@ -212,9 +222,9 @@ function hasOption({ args }: ClientCall, option: string): boolean {
 async function deleteDocuments(call: ClientCall, index: SearchIndex): Promise<Reply | undefined> {
   const slices = new TimeSlices(call.server.clock);
   const keys = await slices.filter(index.keys(), () => true);
-  const mayDelete = findKeyPermission(call, 'delete');
-  if (mayDelete !== undefined && (await slices.filter(keys, mayDelete)).length < keys.length) {
-    return NO_KEY_PERMISSION;
+  if (!call.caller.account.mayAll) {
+    const forbidden = await slices.filter(keys, (key) => !mayDeleteDocument(call, key));
+    if (forbidden.length > 0) return NO_KEY_PERMISSION;
   }
   for (const some of inBatches([keys], DELETED_KEYS_MAX)) {
     const args = [call.args[0] as Buffer, ...some.map(toBuffer)];
@@ -228,6 +238,7 @@ async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply>
   const { args, server, session, store } = call;
   const name = indexNameOf(call);
   const opened = await search.open(name, (definition) => {
+    findReadableKeys(call, definition);
     return parseSearchRequest(definition, args.slice(2));
   });
   if (opened === undefined) throw new SearchError(`${name.name}: no such index`);
@@ -237,14 +248,16 @@ async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply>
     if (session.isClosed) throw CLIENT_GONE;
     if (server.clock.monotonicMs() > endMs) throw TIMED_OUT;
   };
+  const mayRead = findReadableKeys(call, index.definition);
   const steps = index.search(request, {
     nowMs: store.wallMs(),
-    mayRead: findKeyPermission(call, 'read'),
+    mayRead,
     replyBytesMax: commandLimits().replyBytesMax,
   });
   const page = await search.run(steps, checkActive);
   for (;;) {
     const keys = page.wantedKeys(FETCHED_KEYS_MAX);
+    recheckQuery(call, index.definition, { isFiltered: mayRead !== undefined, keys });
     if (keys.length === 0) return search.run(searchReply(page, session), checkActive);
     await opened.readDocuments(keys, (key, source) => search.run(page.accept(key, source)));
     if (session.isClosed) throw CLIENT_GONE;
@@ -253,21 +266,8 @@ async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply>
 
 async function describeIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const index = await openIndex(call, search);
-  const documents = await countDocuments(call, search, index);
-  // The reason of a failure may quote the document.
-  const { count, last } = index.failures;
-  const isHidden = last !== undefined && findKeyPermission(call, 'read')?.(last.key) === false;
-  const failures = { count, last: isHidden ? undefined : last };
-  return infoReply(index, { documents, failures }, call.session.protocol);
-}
-
-/** Counts the documents that the user may read. */
-async function countDocuments(call: ClientCall, search: SearchIndexes, index: SearchIndex) {
-  const nowMs = call.store.wallMs();
-  const mayRead = findKeyPermission(call, 'read');
-  if (mayRead === undefined) return await search.run(index.count(nowMs));
-  const request = parseSearchRequest(index.definition, COUNT_ALL);
-  return (await search.run(index.search(request, { nowMs, mayRead }))).total;
+  const documents = await search.run(index.count(call.store.wallMs()));
+  return infoReply(index, documents, call.session.protocol);
 }
 
 async function listIndexes(call: ClientCall, search: SearchIndexes): Promise<Reply> {
@@ -277,20 +277,13 @@ async function listIndexes(call: ClientCall, search: SearchIndexes): Promise<Rep
 }
 
 async function openIndex(call: ClientCall, search: SearchIndexes): Promise<SearchIndex> {
-  const opened = await search.open(indexNameOf(call), () => undefined);
+  const opened = await search.open(indexNameOf(call), (definition) => {
+    checkIndexRights(call, definition);
+  });
   if (opened === undefined) throw UNKNOWN_INDEX;
+  // The user may have lost its rights while the index was built.
+  checkIndexRights(call, opened.index.definition);
   return opened.index;
-}
-
-/** Returns the test for the keys that the user may use, or undefined if the user may use all. */
-function findKeyPermission(call: ClientCall, use: 'read' | 'delete') {
-  const { mayAll, rights } = call.session.account;
-  if (mayAll) return undefined;
-  const keyspaces = [databaseAt(call.store.keyspaces, call.keyspace)];
-  return (key: string): boolean => {
-    const keys = [{ key: toBuffer(key), reads: use === 'read', writes: use === 'delete' }];
-    return rights.denial({ command: call.command.name, keys, keyspaces }) === undefined;
-  };
 }
 
 function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {

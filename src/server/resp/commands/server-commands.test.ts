@@ -45,6 +45,9 @@ describe('INFO', () => {
     for (const line of [
       'redis_version:7.4.0',
       'redis_mode:cluster',
+      'availability_zone:r1',
+      'data_center:d1',
+      'rack:r1',
       'loading:0',
       'role:master',
       'cluster_enabled:1',

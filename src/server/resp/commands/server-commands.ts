@@ -192,7 +192,15 @@ function serverFields(call: ClientCall, { maxima }: Figures, status: ClusterStat
     ['server_time_usec', call.store.wallUs()],
     ['uptime_in_seconds', uptime],
     ['uptime_in_days', Math.floor(uptime / 86_400)],
+    ['availability_zone', findZone(status)],
   ];
+}
+
+/** Clients of Valkey prefer the nodes of their zone. In a single data center, racks are zones. */
+function findZone({ members, self }: ClusterStatus): string {
+  const own = members.find(({ id }) => id === self);
+  if (own === undefined) return '';
+  return members.every((each) => each.dataCenter === own.dataCenter) ? own.rack : own.dataCenter;
 }
 
 function clientFields(call: ClientCall, { sets, totals }: Figures): Fields {
@@ -386,6 +394,8 @@ function kvorumFields(call: ClientCall, { totals }: Figures, status: ClusterStat
     ['cluster_id', clusterId],
     ['node_id', self],
     ['node_name', store.cluster.nodeName(self)],
+    ['data_center', selfMember?.dataCenter ?? ''],
+    ['rack', selfMember?.rack ?? ''],
     ['http_address', selfMember?.httpAddress ?? ''],
     ['epoch', epoch],
     ['members', members.length],

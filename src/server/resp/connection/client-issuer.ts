@@ -5,14 +5,14 @@ import {
   type ConnectionEnd,
   findCutoff,
   findOpenCutoff,
-  type Issuer,
+  type LocalIssuer,
   type Moment,
 } from '../../../dynamo/protocol/write-guard.ts';
 
 /** Input that is read this long after a resumption has not waited through the pause. */
 const BACKLOG_MS = 1_000;
 
-export class ClientIssuer implements Issuer {
+export class ClientIssuer implements LocalIssuer {
   readonly kind = 'client';
   cutoff: HybridTime | undefined;
   /** The monotonic time at which the connection was last held up by a long pause. */

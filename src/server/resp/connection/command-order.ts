@@ -93,6 +93,11 @@ export class CommandOrder {
     return this.#queue.isCoordinated && this.#unordered === 0;
   }
 
+  /** Whether all admitted commands have a place in the client queue, or are deferred. */
+  get isOnlyForLeader(): boolean {
+    return this.#unordered === 0;
+  }
+
   /** Whether a command that arrives must wait, whatever its claim. */
   get isHolding(): boolean {
     return this.#held.length > 0 || this.#modified !== undefined;

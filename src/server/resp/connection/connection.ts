@@ -2,7 +2,7 @@
 // which limits what may wait in it, and decides when replies are sent and when the connection ends.
 //
 //   socket ──► request-input.ts ──► command-starter.ts ─┬─► pipeline.ts ───────┬─► reply-output.ts
-//                                                       └─► plain-commands.ts ─┘
+//     └─► held-input.ts ─┘                              └─► plain-commands.ts ─┘
 //
 //   parsing, paused or queued ──► ending ──► closed          (flow/connection-state.ts)
 //
@@ -23,10 +23,12 @@ import type { Moment } from '../../../dynamo/protocol/write-guard.ts';
 import type { Reply } from '../../../redis/commands/replies/reply.ts';
 import { newSession, type Session, stopBlocking } from '../../../redis/sessions/session.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
+import { isSingleCommand } from '../protocol/single-command.ts';
 import { ClientIssuer } from './client-issuer.ts';
 import { closeGracefully } from './close-gracefully.ts';
 import { CommandStarter, type StarterDependencies } from './flow/command-starter.ts';
 import { ConnectionState } from './flow/connection-state.ts';
+import { END, HeldInput } from './flow/held-input.ts';
 import { type OutputDependencies, ReplyOutput } from './flow/reply-output.ts';
 import { type InputDependencies, RequestInput } from './flow/request-input.ts';
 import { UnfinishedCommand } from './flow/unfinished-command.ts';
@@ -70,6 +72,7 @@ export class Connection {
   readonly #dependencies: ConnectionDependencies;
   readonly #issuer = new ClientIssuer();
   readonly #state = new ConnectionState();
+  readonly #held: HeldInput;
   readonly #input: RequestInput;
   readonly #starter: CommandStarter;
   readonly #output: ReplyOutput;
@@ -116,6 +119,10 @@ export class Connection {
     const { session } = this;
     const requestFlush = () => this.#requestFlush();
     this.#output = new ReplyOutput(dependencies, { socket, session, connection: this.#state });
+    this.#held = new HeldInput(clock, (chunk) => {
+      if (chunk === END) this.#receiveEnd();
+      else this.#receive(chunk);
+    });
     this.#input = new RequestInput(dependencies, {
       socket,
       owner: {
@@ -229,13 +236,10 @@ export class Connection {
 
   #listen(): void {
     const socket = this.#socket;
-    socket.on('data', (chunk: Buffer) => this.#receive(chunk));
+    socket.on('data', (chunk: Buffer) => this.#receiveOrHold(chunk));
     socket.on('end', () => {
-      this.#noteClientEnd();
-      this.#input.hasClientEnded = true;
-      // The client has probably gone, and an element that was popped for it would be lost.
-      stopBlocking(this.session, 'timeout');
-      this.#requestFlush();
+      if (this.#held.isEmpty) this.#receiveEnd();
+      else this.#held.hold(END, false);
     });
     socket.on('drain', () => {
       socket.setTimeout(0);
@@ -245,6 +249,7 @@ export class Connection {
     socket.on('timeout', () => this.#dropSlowReader());
     // The event 'close' follows, and does the rest.
     socket.on('error', () => {
+      this.#held.releaseAll();
       this.#noteClientEnd();
       socket.destroy();
     });
@@ -277,10 +282,30 @@ export class Connection {
     return { ownWallMs: clock.wallMs(), clusterMs: store.wallMs(), pausedMs: store.gate.pausedMs };
   }
 
+  #receiveOrHold(chunk: Buffer): void {
+    if (this.#held.isEmpty && !this.#dependencies.server.holdsLease) {
+      this.#receive(chunk);
+      return;
+    }
+    // Before the first command, the poll may have reported the end of a TLS handshake.
+    const beginsCommand = this.session.bytesIn > 0 && this.#isBetweenCommands;
+    this.#held.hold(chunk, beginsCommand && isSingleCommand(chunk));
+    if (this.#held.isFull) this.#input.setReading(false);
+  }
+
+  #receiveEnd(): void {
+    this.#noteClientEnd();
+    this.#input.hasClientEnded = true;
+    // The client has probably gone, and an element that was popped for it would be lost.
+    stopBlocking(this.session, 'timeout');
+    this.#requestFlush();
+  }
+
   #receive(chunk: Buffer): void {
     if (!this.#state.isOpen) {
       this.#droppedBytes += chunk.length;
       if (this.#droppedBytes > this.#dependencies.server.limits.readAheadBytesMax) this.destroy();
+      else if (this.#shouldRead()) this.#input.setReading(true);
       return;
     }
     this.session.bytesIn += chunk.length;
@@ -299,9 +324,13 @@ export class Connection {
 
   /** Whether all input so far has been answered. */
   get #isIdle(): boolean {
-    if (!this.#state.isParsing || !this.#input.isEmpty) return false;
-    if (this.#parser.hasMore || this.#parser.hasPartialCommand) return false;
+    if (!this.#state.isParsing || !this.#isBetweenCommands) return false;
     return this.#output.waitingBytes === 0 && !this.#hasCommandsInFlight;
+  }
+
+  /** Whether all input so far has been parsed, and has ended with a command. */
+  get #isBetweenCommands(): boolean {
+    return this.#input.isEmpty && !this.#parser.hasMore && !this.#parser.hasPartialCommand;
   }
 
   get #hasCommandsInFlight(): boolean {
@@ -328,6 +357,7 @@ export class Connection {
     if (this.#state.isClosed) return;
     this.#input.checkWait();
     const isHolding = this.#awaitResumption() || this.#redirectGate.isHolding;
+    this.#fastPath.beginRun();
     this.#starter.run(isHolding);
     if (this.#state.isParsing && !isHolding) this.#checkEndOfInput();
     this.#input.setReading(this.#shouldRead());
@@ -354,7 +384,7 @@ export class Connection {
   }
 
   #shouldRead(): boolean {
-    if (this.#output.isStalled) return false;
+    if (this.#output.isStalled || this.#held.isFull) return false;
     // The input is dropped, so that the client gets to read the last replies.
     if (!this.#state.isOpen) return true;
     const isInboxFull = !this.#state.isParsing && this.#input.isFull;

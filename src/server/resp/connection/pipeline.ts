@@ -16,7 +16,7 @@ import { type Clock, type Log, sleep } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
 import type { Store } from '../../../cluster/node/store.ts';
-import { type Keyspace, keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
+import { type Keyspace, keyspaceAt, spansDataCenters } from '../../../dynamo/protocol/keyspace.ts';
 import type { Found } from '../../../redis/commands/command-index.ts';
 import { isMessage, keysOf, usesKeys } from '../../../redis/commands/command-keys.ts';
 import {
@@ -124,7 +124,12 @@ const TOO_LATE = replyOf(
 );
 /** Number of commands that may run concurrently while the size of their replies is unknown. */
 const INITIAL_WINDOW = 4;
-/** A commit across replica groups costs about as much as this many commits within a group. */
+/** The factor by which each reply widens that window, and the factor if the leader may be far. */
+const WINDOW_GROWTH = { near: 2, far: 8 };
+/**
+ * A commit across replica groups costs about as much as this many commits within a group. So does
+ * a commit across data centers, at least.
+ */
 const COORDINATED_DEPTH = 16;
 
 export class Pipeline {
@@ -144,6 +149,8 @@ export class Pipeline {
   /** The last unfinished command that may select another keyspace. */
   #selecting: ClientCommand | undefined;
   #window = INITIAL_WINDOW;
+  /** Whether the reply to the latest command is sure to be short. */
+  #hasShortReply = false;
   /** Sizes of the latest command (if it was large) and of the latest asynchronous reply. */
   #commandBytes = 0;
   #replyBytes = 0;
@@ -198,14 +205,26 @@ export class Pipeline {
 
   /** Maximum number of unfinished commands that keeps their replies below outputBytesMax. */
   get window(): number {
+    const isOpen = this.#hasShortReply && this.#mayHaveFarLeader;
+    const window = isOpen ? Number.POSITIVE_INFINITY : this.#window;
     // The claim of the next command depends on its keyspace.
-    return this.#selecting === undefined ? this.#window : 1;
+    return this.#selecting === undefined ? window : 1;
   }
 
   /** The factor by which the unfinished commands may exceed inFlightMax. */
   get depth(): number {
-    const isDeep = this.#order.isCoordinated && this.#dependencies.store.gate.hasSparePermits;
-    return isDeep ? COORDINATED_DEPTH : 1;
+    const isSlow = this.#order.isCoordinated || this.#mayHaveFarLeader;
+    return isSlow && this.#dependencies.store.gate.hasSparePermits ? COORDINATED_DEPTH : 1;
+  }
+
+  /** Whether all unfinished commands go to a leader, which may need a long round trip for them. */
+  get #mayHaveFarLeader(): boolean {
+    return this.#unfinished > 0 && this.#order.isOnlyForLeader && this.#spansDataCenters;
+  }
+
+  get #spansDataCenters(): boolean {
+    const keyspace = this.#keyspace;
+    return keyspace !== undefined && spansDataCenters(keyspace);
   }
 
   /** Whether a fast-path request for `key` may start before the unfinished commands end. */
@@ -282,6 +301,7 @@ export class Pipeline {
       return;
     }
     this.#trackTransaction(spec);
+    this.#hasShortReply = spec.traits.hasShortReply;
     const command = new ClientCommand(this, spec, args);
     command.arrival = session.commandCount;
     command.reservedBytes = reservedBytes;
@@ -647,7 +667,8 @@ export class Pipeline {
     this.#usage.valueBytes = 0;
     this.#replyBytes = bytes;
     const fitting = Math.ceil(outputBytesMax / (bytes + 1));
-    this.#window = Math.min(fitting, 2 * this.#window, COORDINATED_DEPTH * inFlightMax);
+    const growth = this.#spansDataCenters ? WINDOW_GROWTH.far : WINDOW_GROWTH.near;
+    this.#window = Math.min(fitting, growth * this.#window, COORDINATED_DEPTH * inFlightMax);
     const isLong = this.#unfinished > 1 && replyBytes * inFlightMax > outputBytesMax;
     if (isLong) this.#proceedWhenRead(command);
     else this.#proceed(command);

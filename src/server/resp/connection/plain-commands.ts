@@ -113,6 +113,11 @@ export class PlainCommands {
     return this.#wait.isWaiting;
   }
 
+  /** Call this before the commands that start together. See PreparedReplies.leaseCheck. */
+  beginRun(): void {
+    this.#expected.leaseCheck.running = undefined;
+  }
+
   /**
    * Starts the next command if it qualifies for the fast path. The result `other` means that
    * nothing has happened and the command must take the regular path. After `loading`, the command

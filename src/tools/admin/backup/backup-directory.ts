@@ -30,7 +30,7 @@ import type { ClusterKeyspace } from './cluster-copies.ts';
 import type { ManifestFile } from './slot-file.ts';
 
 export interface Manifest {
-  readonly format: 1 | 2;
+  readonly format: 1 | 2 | 3;
   /** Sequence number of the backup, starting at 1. */
   readonly number: number;
   readonly clusterId: string;
@@ -38,6 +38,8 @@ export interface Manifest {
   readonly clusterUuid?: string | undefined;
   /** The Kvorum release that wrote the backup. */
   readonly release: string;
+  /** The earliest release that can read all contents, as a number. Absent up to release 0.6.0. */
+  readonly neededRelease?: number;
   /** Start time, in ISO 8601. Every write acknowledged before it is in the backup. */
   readonly begunAt: string;
   /** The time of the snapshot. Absent if the slots were read one after the other. */
@@ -83,7 +85,12 @@ export interface SavedKeyspace {
   readonly cursor?: string | undefined;
 }
 
-export const FORMAT = 2;
+/**
+ * Format 3 differs from format 2 only in that its reader must obey `neededRelease`. Programs up to
+ * release 0.6.0 ignore that field, so only a backup that every release can take has format 2.
+ */
+export const FORMAT = 3;
+export const UNRESTRICTED_FORMAT = 2;
 const MANIFEST = /^backup-(\d{4}|[1-9]\d{4,14})\.json$/;
 const MARKER = /^latest-(\d{4}|[1-9]\d{4,14})\.new$/;
 const DATA_FILE = /^(?:slots|merged)-(\d{6}|[1-9]\d{6,14})\.kvslots$/;

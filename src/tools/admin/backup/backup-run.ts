@@ -18,6 +18,7 @@ import {
   numberOf,
   type SavedKeyspace,
   timeOf,
+  UNRESTRICTED_FORMAT,
 } from './backup-directory.ts';
 import { hasSameUuid, isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
 import type { BackupStore, StoreWriter } from './backup-store.ts';
@@ -27,11 +28,12 @@ import { ClusterSnapshot, repeatIfSnapshotLost } from './cluster-snapshot.ts';
 import { DataFiles } from './data-files.ts';
 import { describeDamaged, readManifest, writeManifest } from './manifest-file.ts';
 import { addChecksum } from './manifest-text.ts';
+import { BASE_RELEASE, findReleaseOfDefinitions, UNNAMED_RELEASE_MAX } from './needed-release.ts';
 import { type Retention, selectExpired } from './retention.ts';
 import { findReusableFiles } from './reusable-files.ts';
 import { type FetchCounts, SlotFetcher } from './slot-fetcher.ts';
 import type { ManifestFile } from './slot-file.ts';
-import { SlotReader } from './slot-reader.ts';
+import { describeUnseenDataCenter, SlotReader } from './slot-reader.ts';
 
 export interface BackupReport extends Manifest {
   readonly fetched: FetchCounts;
@@ -106,12 +108,16 @@ export class BackupSeries {
       await dataFiles.waitForCompactions();
       files = dataFiles.applyCompactions(files, warnings);
     }
+    files = await dataFiles.addNeededReleases(files, warnings);
+    const releases = files.map((file) => file.neededRelease ?? UNNAMED_RELEASE_MAX);
+    const neededRelease = Math.max(findReleaseOfDefinitions(definitions), ...releases);
     const manifest = addChecksum({
-      format: FORMAT,
+      format: neededRelease > BASE_RELEASE ? FORMAT : UNRESTRICTED_FORMAT,
       number,
       clusterId: cluster.clusterId,
       clusterUuid: cluster.clusterUuid,
       release: KVORUM_VERSION,
+      neededRelease,
       begunAt,
       snapshotAt: snapshot && new Date(snapshot.takenAtMs).toISOString(),
       endedAt: new Date().toISOString(),
@@ -208,11 +214,14 @@ export class BackupSeries {
       const definitions = { ...(await cluster.definitions()), keyspaces: all };
       const details = new Map<number, Pick<SavedKeyspace, 'cursor' | 'flushed'>>();
       const positions: BackupCursor['positions'][number][] = [];
+      const unseen = new Set<string>();
       await writer.write(async () => {
         for (const keyspace of all) {
           const previous = base?.keyspaces.find((each) => each.number === keyspace.number);
           if (snapshot === undefined) {
-            await fetcher.fetchCurrent(new SlotReader(cluster, keyspace));
+            const reader = new SlotReader(cluster, keyspace);
+            await fetcher.fetchCurrent(reader);
+            for (const name of reader.unseenDataCenters ?? []) unseen.add(name);
             details.set(keyspace.number, { flushed: previous?.flushed });
             continue;
           }
@@ -231,7 +240,7 @@ export class BackupSeries {
       for (const { parts } of writer.finished) saved.add(parts);
       const summaries = all.flatMap((keyspace) => saved.summaryOf(keyspace) ?? []);
       const keyspaces = summaries.map((each) => ({ ...each, ...details.get(each.number) }));
-      warnings.push(...(snapshot?.warnings ?? []));
+      warnings.push(...(snapshot?.warnings ?? [...unseen].map(describeUnseenDataCenter)));
       const allFiles = [...files, ...dataFiles.collect(writer)];
       return { damage, definitions, files: allFiles, keyspaces, positions, saved, snapshot };
     } finally {

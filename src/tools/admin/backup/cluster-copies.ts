@@ -6,12 +6,21 @@ import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, hasCode, KvorumError } from '../../../base/errors.ts';
 import { splitAddress } from '../../../base/ids.ts';
+import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
+import {
+  type RestoreSurvey,
+  unknownDeletesError,
+} from '../../../cluster/keyspace/load/unfinished-restores.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { pagedStringError } from '../../../parts/datatypes/strings/paged-string.ts';
 import type { ChangeResponse } from '../../../server/api/keyspaces.ts';
-import type { UnfinishedRestoresResponse } from '../../../server/api/loads.ts';
+import type {
+  RestoreSurveyResponse,
+  UnfinishedRestoresResponse,
+} from '../../../server/api/loads.ts';
 import type {
   DefinitionOutcomes,
   Definitions,
@@ -71,6 +80,8 @@ type KeyPage = { readonly keys: readonly unknown[]; readonly next: string | null
 
 const DEFAULT_RETRY_MS = 60_000;
 const PAUSE_MS = 500;
+/** Founders that have all started agree on their first topology well within this time. */
+const FIRST_DECISION_MS = 5_000;
 /** Number of keys that one request compares with a pattern. */
 const SEARCHED_KEYS = 10_000;
 const DEFINITIONS = '/v1/definitions';
@@ -137,6 +148,17 @@ export class ClusterCopies {
     return new ClusterCopies(status, urls, timeoutMs);
   }
 
+  /** Returns the lowest release that all members have run. */
+  async readRelease(): Promise<number> {
+    // A new cluster records its release only with its first decision.
+    for (const endMs = performance.now() + FIRST_DECISION_MS; ; await sleep(PAUSE_MS)) {
+      const { release } = await this.#json<{ release?: number }>('GET', '/v1/topology');
+      if (release !== UNNUMBERED_RELEASE || performance.now() > endMs) {
+        return release ?? UNNUMBERED_RELEASE;
+      }
+    }
+  }
+
   async keyspaces(): Promise<readonly ClusterKeyspace[]> {
     return (await this.#json<{ keyspaces: ClusterKeyspace[] }>('GET', '/v1/keyspaces')).keyspaces;
   }
@@ -174,6 +196,18 @@ export class ClusterCopies {
     } catch (error) {
       if (isUnknownRoute(error)) return undefined;
       throw error;
+    }
+  }
+
+  /** Rejects like UnfinishedRestores.survey(). */
+  async surveyRestore(keyspace: string): Promise<RestoreSurvey> {
+    const path = `${RESTORES}/${encodeURIComponent(keyspace)}`;
+    try {
+      const { dated, doubtful, time } = await this.#json<RestoreSurveyResponse>('GET', path);
+      const decode = (bits: string) => SlotSet.ofBits(Buffer.from(bits, 'base64'));
+      return { time, dated: decode(dated), doubtful: decode(doubtful) };
+    } catch (error) {
+      throw isUnknownRoute(error) ? unknownDeletesError() : error;
     }
   }
 
@@ -264,6 +298,8 @@ export class ClusterCopies {
     const timeoutMs = Math.max(leastMs, this.#timeoutMs);
     // A node that has restarted has lost a snapshot, but the other nodes may still serve it.
     let lossesLeft = this.#urls.length;
+    // The answer of a running node names the cause, which the port of a dead node does not.
+    let shortage: unknown;
     for (;;) {
       const urlIndex = this.#urlIndex;
       const url = new URL(path, this.#urls[urlIndex]);
@@ -277,7 +313,9 @@ export class ClusterCopies {
         // same node.
         if (this.#urlIndex === urlIndex) this.#urlIndex = (urlIndex + 1) % this.#urls.length;
         this.#verifiedIndex = 0;
-        if (performance.now() > endMs) throw error;
+        if (hasCode(error, 'NOT_ENOUGH_REPLICAS') || hasCode(error, 'NO_ANSWER')) shortage = error;
+        if (performance.now() > endMs)
+          throw hasCode(error, 'UNREACHABLE') ? (shortage ?? error) : error;
         if (!isLost) await sleep(PAUSE_MS);
       }
     }

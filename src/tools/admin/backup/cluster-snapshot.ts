@@ -14,7 +14,7 @@ import { queryOf } from '../http-request.ts';
 import { retry } from '../retry.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import type { PortionSource } from './slot-fetcher.ts';
-import { SlotReader } from './slot-reader.ts';
+import { describeUnseenDataCenter, SlotReader } from './slot-reader.ts';
 
 /** Number of snapshots that one command takes at most. A rolling restart ends several of them. */
 const ATTEMPTS_MAX = 10;
@@ -76,9 +76,8 @@ export class ClusterSnapshot {
     this.isBaseRetained = taken.isBaseRetained === true;
     this.takenAtMs = taken.takenAtMs;
     this.keyspaces = taken.keyspaces as readonly object[] as readonly ClusterKeyspace[];
-    this.warnings = taken.withoutMajority.map((name) => {
-      return `"${name}" has no majority of its replicas, so its last transactions may be missing`;
-    });
+    this.warnings = describeMissingMajorities(taken.withoutMajority);
+    this.warnings.push(...(taken.unseenDataCenters ?? []).map(describeUnseenDataCenter));
     if (registration instanceof KvorumError) {
       this.warnings.push(`the next backup will fetch whole slots, because ${registration.message}`);
     }
@@ -138,6 +137,16 @@ export class ClusterSnapshot {
   async #changeLease(method: 'PUT' | 'DELETE', path: string): Promise<void> {
     await this.#cluster.requestJson({ method, path, retryMs: 0 }).catch(() => undefined);
   }
+}
+
+/** The unnamed databases, whose names are their numbers, share one warning. */
+function describeMissingMajorities(keyspaces: readonly string[]): string[] {
+  const numbers = keyspaces.filter((name) => /^\d+$/.test(name));
+  const named = keyspaces.filter((name) => !numbers.includes(name)).map((name) => `"${name}"`);
+  const databases = numbers.length === 0 ? [] : [`each of the databases ${numbers.join(', ')}`];
+  return [...named, ...databases].map((subject) => {
+    return `${subject} has no majority of its replicas, so its last transactions may be missing`;
+  });
 }
 
 /** A registration needs a majority of the voters, but a backup must work without it. */

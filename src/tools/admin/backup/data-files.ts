@@ -6,6 +6,7 @@ import { hasCode, messageOf } from '../../../base/errors.ts';
 import { dataFileName } from './backup-directory.ts';
 import { type BackupStore, readAhead, type StoreWriter } from './backup-store.ts';
 import { type CompactionRequest, compact, findFullTier, isMostlyOverhead } from './compaction.ts';
+import { findReleaseOfFile } from './needed-release.ts';
 import { type IndexedFile, RunWriter } from './run-writer.ts';
 import { SavedSlots } from './saved-slots.ts';
 import { type ManifestFile, readIndex, type StoredPart } from './slot-file.ts';
@@ -61,6 +62,28 @@ export class DataFiles {
     const parts = this.#indexes.get(name) ?? (await readIndex(this.#store, name));
     this.#indexes.set(name, parts);
     return parts;
+  }
+
+  /** Returns the files, each with the release that it needs, unless the file cannot be read. */
+  async addNeededReleases(
+    files: readonly ManifestFile[],
+    warnings: string[],
+  ): Promise<ManifestFile[]> {
+    const described: ManifestFile[] = [];
+    for (const file of files) {
+      try {
+        const neededRelease =
+          file.neededRelease ??
+          (await findReleaseOfFile(this.#store, await this.readIndex(file.name)));
+        described.push({ ...file, neededRelease });
+      } catch (error) {
+        warnings.push(`${file.name} of an earlier backup could not be read: ${messageOf(error)}`);
+        // A file without a tag is verified before it is reused.
+        const isDamaged = hasCode(error, 'CORRUPTION') || hasCode(error, 'BAD_BYTES');
+        described.push(isDamaged ? { ...file, etag: undefined } : file);
+      }
+    }
+    return described;
   }
 
   /** Builds the index of a backup with these files, and forgets the indexes of other files. */

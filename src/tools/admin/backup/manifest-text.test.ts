@@ -72,8 +72,10 @@ test('a manifest with a checksum is read unchanged or not at all', (t) => {
     }
   });
   fc.assert(property);
-  const newer = addChecksum({ ...manifest, format: 3 as Manifest['format'] });
+  const newer = addChecksum({ ...manifest, format: 4 as Manifest['format'] });
   throws(() => parseManifest(NAME, encodeManifest(newer)), { code: 'NEWER_FORMAT' });
+  const demanding = addChecksum({ ...manifest, format: 3, neededRelease: 99 });
+  throws(() => parseManifest(NAME, encodeManifest(demanding)), /needs release 0\.99\.0/);
 });
 
 test('without a marker, the loss of the latest manifest causes a warning', async (t) => {

@@ -7,6 +7,7 @@
 
 import { hash } from 'node:crypto';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
+import { formatRelease, OWN_RELEASE } from '../../../base/release.ts';
 import {
   FORMAT,
   hashDefinitions,
@@ -83,8 +84,12 @@ export function parseManifest(name: string, text: string): Manifest {
   }
   const fault = findFault(manifest, numberOf(name));
   if (fault !== undefined) throw corruptionError(name, fault);
-  if (manifest.format <= FORMAT) return manifest;
-  const message = `${name} has format ${manifest.format}, and this release reads up to ${FORMAT}`;
+  const { format, neededRelease = OWN_RELEASE } = manifest;
+  if (format <= FORMAT && neededRelease <= OWN_RELEASE) return manifest;
+  const message =
+    format > FORMAT
+      ? `${name} has format ${format}, and this release reads up to ${FORMAT}`
+      : `${name} needs release ${formatRelease(neededRelease)}`;
   throw new KvorumError('NEWER_FORMAT', message, 'Use the release that wrote it, or a later one.');
 }
 

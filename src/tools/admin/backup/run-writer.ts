@@ -3,6 +3,7 @@
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
 import type { StoreWriter } from './backup-store.ts';
+import { BASE_RELEASE, findReleaseOfPart } from './needed-release.ts';
 import { type ManifestFile, type PartKind, SlotFileWriter, type StoredPart } from './slot-file.ts';
 
 /** A file is finished at the end of a slot once it has this size, and then outlasts a crash. */
@@ -21,6 +22,8 @@ export class RunWriter {
   readonly #run: number;
   readonly #nameNextFile: () => string;
   #writer: SlotFileWriter | undefined;
+  /** The release that the unfinished file needs. */
+  #neededRelease = BASE_RELEASE;
 
   constructor(store: StoreWriter, run: number, nameNextFile: () => string) {
     this.#store = store;
@@ -47,6 +50,7 @@ export class RunWriter {
       this.names.add(name);
       this.#writer = await SlotFileWriter.create(this.#store, name);
     }
+    this.#neededRelease = Math.max(this.#neededRelease, findReleaseOfPart(part));
     const { length } = await this.#writer.add(keyspace, kind, part);
     if (part.isLast && this.#writer.bytes >= FILE_BYTES) await this.#finishFile();
     return length;
@@ -55,8 +59,10 @@ export class RunWriter {
   async #finishFile(): Promise<void> {
     const writer = this.#writer;
     if (writer === undefined) return;
-    const file = { ...(await writer.finish()), run: this.#run, checkedAtMs: Date.now() };
+    const details = { run: this.#run, checkedAtMs: Date.now(), neededRelease: this.#neededRelease };
+    const file = { ...(await writer.finish()), ...details };
     this.finished.push({ file, parts: writer.parts });
     this.#writer = undefined;
+    this.#neededRelease = BASE_RELEASE;
   }
 }

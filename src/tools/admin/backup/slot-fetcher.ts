@@ -90,8 +90,9 @@ export class SlotFetcher {
   /** Fetches the current contents of whole slots, for a backup without a snapshot. */
   async fetchCurrent(reader: SlotReader): Promise<void> {
     const { number } = reader.keyspace;
-    const slots = await reader.listChangedSlots((slot) =>
-      this.#target.saved.digestOf(number, slot),
+    const slots = await reader.listChangedSlots(
+      (slot) => this.#target.saved.digestOf(number, slot),
+      { partial: true },
     );
     for await (const parts of reader.read(slots)) {
       for (const r = new ByteReader(parts); r.left > 0; )

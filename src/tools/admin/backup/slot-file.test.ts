@@ -1,4 +1,4 @@
-import { deepEqual, equal, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,6 +9,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { readPart, writePart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
+import { DataFiles } from './data-files.ts';
 import { DirectoryStore } from './directory-store.ts';
 import { checkUnlistedFile, readIndex, SlotFileWriter } from './slot-file.ts';
 
@@ -64,6 +65,26 @@ test('a data file has the bytes of its example, and reads back unchanged', async
   const { keyspace, slot, keys, digest } = part;
   deepEqual([keyspace, slot, keys, digest], [1, 7_629, 1, 0x0102030405060708n]);
   deepEqual(await store.read(NAME, part.offset, part.length), page());
+});
+
+test('a damaged file of 0.6.0 gets no release, and loses its tag with a warning', async (t) => {
+  const directory = await temporary(t);
+  const store = new DirectoryStore(directory);
+  const file = await writeExampleFile(directory);
+  const lock = await store.lock();
+  try {
+    const dataFiles = new DataFiles(store, lock);
+    const warnings: string[] = [];
+    const describe = () => dataFiles.addNeededReleases([file], warnings);
+    deepEqual([await describe(), warnings], [[{ ...file, neededRelease: 5 }], []]);
+    for (const bytes of [Buffer.alloc(file.bytes, 0xff), Buffer.alloc(0)]) {
+      await writeFile(join(directory, NAME), bytes);
+      deepEqual(await describe(), [{ ...file, etag: undefined }]);
+      match(warnings.pop() ?? '', /slots-000001.kvslots of an earlier backup could not be read/);
+    }
+  } finally {
+    await lock.release();
+  }
 });
 
 test('any corruption of a data file is reported with the file name', async (t) => {

@@ -58,6 +58,8 @@ export interface ManifestFile {
   readonly checkedAtMs?: number;
   /** The number of the latest backup whose changes the file's run has (run-writer.ts). */
   readonly run?: number;
+  /** The release that its keys need (needed-release.ts). Absent up to release 0.6.0. */
+  readonly neededRelease?: number;
 }
 
 const MAGIC = Buffer.from('KVBK');

@@ -23,6 +23,12 @@ interface Portion {
 export interface ReadOptions {
   /** Whether the merge function of the keyspace is applied. Only a snapshot supports that. */
   readonly merged?: boolean;
+  /** See withCollections(). */
+  readonly onDamaged?: ((key: Buffer) => void) | undefined;
+}
+
+export function describeUnseenDataCenter(name: string): string {
+  return `nodes of the data center ${name} are away, so its last plain writes may be missing`;
 }
 
 export function findChangedSlots(digests: Buffer, knownDigestOf: (slot: Slot) => bigint): Slot[] {
@@ -35,6 +41,11 @@ export function findChangedSlots(digests: Buffer, knownDigestOf: (slot: Slot) =>
 
 export class SlotReader {
   readonly keyspace: ClusterKeyspace;
+  /**
+   * After a partial listing, the data centers whose last writes may be missing. It stays undefined
+   * if the node's release has no partial reads.
+   */
+  unseenDataCenters: readonly string[] | undefined;
   readonly #cluster: ClusterCopies;
   readonly #path: string;
 
@@ -49,26 +60,41 @@ export class SlotReader {
     this.#path = path;
   }
 
-  /** Returns the slots that do not have the known digest. The digest of an empty slot is 0. */
-  async listChangedSlots(knownDigestOf: (slot: Slot) => bigint): Promise<Slot[]> {
-    const path = `${this.#path}/digests`;
-    const digests = await this.#cluster.request({ method: 'GET', path }, buffer);
+  /**
+   * Returns the slots that do not have the known digest. The digest of an empty slot is 0. With
+   * `partial`, this and later reads of the current data do without data centers that are away.
+   */
+  async listChangedSlots(
+    knownDigestOf: (slot: Slot) => bigint,
+    { partial }: { readonly partial?: true } = {},
+  ): Promise<Slot[]> {
+    const path = `${this.#path}/digests${queryOf({ partial })}`;
+    const digests = await this.#cluster.request({ method: 'GET', path }, (response) => {
+      const unseen = response.headers['x-kvorum-unseen']?.toString().split(',');
+      this.unseenDataCenters = unseen?.filter((name) => name !== '').map(decodeURIComponent);
+      return buffer(response);
+    });
     return findChangedSlots(digests, knownDigestOf);
   }
 
   /** Yields the encoded parts of the slots, and before each part the chunks of its collections. */
-  async *read(slots: readonly Slot[], { merged }: ReadOptions = {}): AsyncGenerator<Buffer> {
+  async *read(
+    slots: readonly Slot[],
+    { merged, onDamaged }: ReadOptions = {},
+  ): AsyncGenerator<Buffer> {
+    const partial = this.unseenDataCenters !== undefined;
+    const readChunk = (cursor: Buffer) => this.#fetchChunk(cursor);
     for (let at = 0; at < slots.length; at += SLOTS_PER_REQUEST) {
       const ranges = formatRanges(slots.slice(at, at + SLOTS_PER_REQUEST)).join(',');
       const fetchFrom = (from?: string) => {
-        return this.#fetch(`copies${queryOf({ slots: ranges, from, merged })}`);
+        return this.#fetch(`copies${queryOf({ slots: ranges, from, merged, partial })}`);
       };
       for (let fetching: Promise<Portion> | undefined = fetchFrom(); fetching !== undefined; ) {
         const { next, parts }: Portion = await fetching;
         // The node reads the next portion meanwhile. Its failure matters only if it is awaited.
         fetching = next === undefined ? undefined : fetchFrom(next);
         fetching?.catch(() => undefined);
-        yield* withCollections(this.keyspace.number, parts, (cursor) => this.#fetchChunk(cursor));
+        yield* withCollections(this.keyspace.number, parts, readChunk, onDamaged);
       }
     }
   }

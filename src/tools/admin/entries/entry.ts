@@ -61,4 +61,5 @@ export const LONG_KEY = 'key of more than 16 KiB';
 export const LONG_VALUE = 'value of more than 20 MiB';
 export const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   'long element': 'collection with an element of more than 16 MiB',
+  'invalid document': 'json value that is invalid or beyond a limit',
 };

@@ -7,9 +7,12 @@
 //   {"consumer":"a","cursor":"…"}                        if the reader saves the cursor
 //   {"caughtUp":true}                                    the end, with --until-caught-up
 
+import { escapeControls } from '../../../base/byte-text.ts';
 import { badOption } from '../../../base/errors.ts';
+import type { JsonBytes } from '../../../server/api/feed.ts';
 import { parseBytes, parseEntry, parseJson, parseKeyspace } from './json-entries.ts';
 import type { RawJsonObject } from './json-splitter.ts';
+import { describeOmittedIndexes } from './omitted-indexes.ts';
 
 export interface FeedHeader {
   readonly consumer: string;
@@ -22,6 +25,10 @@ export interface FeedHeader {
   readonly awaitsCutover?: boolean | undefined;
   readonly prefix?: string | undefined;
   readonly keysOnly?: boolean | undefined;
+  /** Whether the user may read only some keys, so that the feed lacks the others. */
+  readonly isConfined?: boolean | undefined;
+  /** The names of the search indexes of the keyspace, if it has any and the user may list them. */
+  readonly indexes?: readonly JsonBytes[] | undefined;
   /** Undefined if nobody saves the cursor. */
   readonly savedBy?: 'export' | 'reader' | undefined;
   /** The cursor from which the lines continue. */
@@ -44,11 +51,23 @@ export function isHeader({ json }: RawJsonObject): boolean {
 /** Throws BAD_OPTION. */
 export function parseHeader({ json }: RawJsonObject, where: string): FeedHeader {
   const header = Object(Object(parseJson(json, where)).follow);
-  const { consumer, cluster, keyspace, prefix = '', cursor = '' } = header;
+  const { consumer, cluster, keyspace, prefix = '', cursor = '', indexes = [] } = header;
   const texts = [consumer, cluster, keyspace, prefix, cursor];
-  if (texts.every((text) => typeof text === 'string')) return header;
+  if (texts.every((text) => typeof text === 'string') && Array.isArray(indexes)) return header;
   const why = `${where}: this is not the first line of kvorum export --follow`;
   throw badOption(why, 'Give --follow to both commands, or to neither.');
+}
+
+/** Returns a note for each part of the keyspace that the feed lacks. Throws BAD_OPTION. */
+export function describeOmissions({ keyspace, isConfined, indexes = [] }: FeedHeader): string[] {
+  const place = escapeControls(keyspace);
+  const names = indexes.map((name) => parseBytes(name, 'the name of an index'));
+  const notes = names.length > 0 ? [describeOmittedIndexes(`Keyspace ${place}`, names)] : [];
+  if (!isConfined) return notes;
+  const hiddenKeys =
+    `The user of the export may read only some keys of keyspace ${place}. The other keys are ` +
+    'left out: for a complete copy, allow ~* and start without a cursor.';
+  return [...notes, hiddenKeys];
 }
 
 /** Parses a line after the header. Throws BAD_OPTION. */

@@ -82,7 +82,8 @@ export function stageDump(staging: StagingArea, dump: Buffer): StagedValue | Mis
     parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => builder.add(part)),
   );
   if (fault === undefined) return builder.finish();
-  return fault === 'long element' ? { misfit: OBSTACLES[fault] } : undefined;
+  const isObstacle = fault === 'long element' || fault === 'invalid document';
+  return isObstacle ? { misfit: OBSTACLES[fault] } : undefined;
 }
 
 export function stagedParts(staging: StagingArea, value: StagedValue): Iterable<CollectionPart> {

@@ -2,6 +2,7 @@
 // its own slot range and client, so that some workers list keys while others read values.
 
 import { parseCollectionType, typeOfRedisName } from '../../../base/data-types.ts';
+import { KvorumError } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import { PieceSequence } from '../../../server/export-format/entries.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
@@ -14,6 +15,7 @@ import {
   UNREAD_MESSAGES_NOTE,
 } from '../entries/collection-reader.ts';
 import type { CollectionPiece, Entry } from '../entries/entry.ts';
+import { excerpt } from '../entries/omissions.ts';
 import { scanPages } from '../entries/scan-pages.ts';
 import type { ListedKeyspace } from '../listed-keyspaces.ts';
 
@@ -110,7 +112,11 @@ async function readCollection(worker: Worker, key: Buffer) {
   const pieces = new PieceSequence({ keyspace, key, type, expiresAt: Math.max(0, Number(time)) });
   try {
     const reader = new CollectionReader({ send, key, type, budget });
-    await reader.read((parts) => onEntries(pieces.add(parts)));
+    const misfit = await reader.read((parts) => onEntries(pieces.add(parts)));
+    if (misfit !== undefined) {
+      const why = `${excerpt(key)} is a ${misfit}, which only a snapshot can export`;
+      throw new KvorumError('VALUE_TOO_LARGE', why, 'Export with @admin, without --no-snapshot.');
+    }
     if (reader.hasUnreadMessages) notes.add(UNREAD_MESSAGES_NOTE);
   } catch (error) {
     if (!isWrongType(error)) throw error;

@@ -2,8 +2,9 @@
 // cluster cannot, it reads key by key like any client (cluster-reader.ts), and warns about that.
 
 import { assert } from '../../../base/assert.ts';
+import { printable } from '../../../base/byte-text.ts';
 import { hasCode, KvorumError, messageOf } from '../../../base/errors.ts';
-import type { ClusterOptions } from '../../client/cluster.ts';
+import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { ClusterCopies } from '../backup/cluster-copies.ts';
 import { ClusterSnapshot } from '../backup/cluster-snapshot.ts';
 import type { CollectionPiece, Entry } from '../entries/entry.ts';
@@ -12,6 +13,7 @@ import type { HttpFlags } from '../http-request.ts';
 import { type ListedKeyspace, listKeyspaces } from '../listed-keyspaces.ts';
 import type { Progress } from '../progress.ts';
 import { readKeyspace } from './cluster-reader.ts';
+import { findOmittedIndexes, mayReadAllKeys } from './export-omissions.ts';
 import type { ExportOutput } from './export-output.ts';
 import { readSnapshotEntries } from './snapshot-entries.ts';
 
@@ -33,6 +35,8 @@ export interface ExportReport {
   readonly keys: number;
   /** The time of the snapshot, in ISO 8601; undefined if the keys were read one by one. */
   readonly snapshotAt: string | undefined;
+  /** The names of the search indexes in each keyspace. The export lacks their definitions. */
+  readonly omittedIndexes: ReadonlyMap<string, readonly Buffer[]>;
   readonly notes: ReadonlySet<string>;
 }
 
@@ -59,7 +63,30 @@ export class ExportRun {
       await snapshot?.release();
     }
     const snapshotAt = snapshot && new Date(snapshot.takenAtMs).toISOString();
-    return { keys: this.#keys, snapshotAt, notes: this.#notes };
+    const names = listed.map(({ name }) => name);
+    // The user of a snapshot is an administrator of all keyspaces.
+    if (snapshot === undefined) await this.#noteHiddenKeyspaces(names);
+    const indexes = await findOmittedIndexes(this.#request.redis, names);
+    for (const note of indexes.notes) this.#notes.add(`warning: ${note}`);
+    return { keys: this.#keys, snapshotAt, omittedIndexes: indexes.byKeyspace, notes: this.#notes };
+  }
+
+  /** A forbidden key fails the export, but a forbidden keyspace is not even listed. */
+  async #noteHiddenKeyspaces(listed: readonly string[]): Promise<void> {
+    const { keyspace, redis } = this.#request;
+    if (keyspace !== undefined) return;
+    const cluster = new Cluster({ ...redis, keyspace: '0' });
+    let why = 'its user may not read everything';
+    try {
+      if (await mayReadAllKeys(cluster, undefined)) return;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      why = `the rights of its user are unknown (${error.message})`;
+    } finally {
+      await cluster.close();
+    }
+    const effect = `this export may lack keyspaces other than ${listed.join(', ')}`;
+    this.#notes.add(`warning: ${effect}, because ${why}`);
   }
 
   async #listKeyspaces(): Promise<ListedKeyspace[]> {
@@ -93,7 +120,11 @@ export class ExportRun {
   async #readSnapshot(snapshot: ClusterSnapshot): Promise<void> {
     for (const warning of snapshot.warnings) this.#notes.add(`warning: ${warning}`);
     for (const keyspace of snapshot.keyspaces) {
-      for await (const entries of readSnapshotEntries(snapshot, keyspace))
+      const onDamaged = (key: Buffer) => {
+        const name = `"${printable(key)}" of keyspace ${keyspace.name}`;
+        this.#notes.add(`warning: the key ${name} is left out, because it lacks a page`);
+      };
+      for await (const entries of readSnapshotEntries(snapshot, keyspace, onDamaged))
         await this.#write(entries);
     }
   }

@@ -3,6 +3,7 @@
 // if the collection has several chunks.
 
 import { assert } from '../../../base/assert.ts';
+import { hasCode } from '../../../base/errors.ts';
 import { readContents } from '../../../cluster/keyspace/slot-reads/part-contents.ts';
 import type { Chunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { decodeEnvelope, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
@@ -16,16 +17,21 @@ import { StagingArea } from '../entries/staging-area.ts';
 type Value = NonNullable<Chunk['value']>;
 type Entries = Generator<Entry | CollectionPiece, void>;
 
-/** Yields the entries of a keyspace in batches. Each batch must be consumed before the next. */
+/**
+ * Yields the entries of a keyspace in batches. Each batch must be consumed before the next. A key
+ * that lacks a page is left out, and passed to `onDamaged`.
+ */
 export async function* readSnapshotEntries(
   snapshot: ClusterSnapshot,
   keyspace: ClusterKeyspace,
+  onDamaged: (key: Buffer) => void,
 ): AsyncGenerator<Iterable<Entry | CollectionPiece>> {
   const reader = snapshot.open(keyspace);
   const slots = await reader.listChangedSlots(() => 0n);
-  const decoder = new EntryDecoder(keyspace, snapshot.takenAtMs);
+  const decoder = new EntryDecoder(keyspace, snapshot.takenAtMs, onDamaged);
   try {
-    for await (const parts of reader.read(slots, { merged: true })) yield decoder.decode(parts);
+    for await (const parts of reader.read(slots, { merged: true, onDamaged }))
+      yield decoder.decode(parts);
     yield decoder.finish();
   } finally {
     decoder.dropPages();
@@ -35,6 +41,7 @@ export async function* readSnapshotEntries(
 class EntryDecoder {
   readonly #keyspace: ClusterKeyspace;
   readonly #nowMs: number;
+  readonly #onDamaged: (key: Buffer) => void;
   /**
    * The last chunks whose value needs no pages, because it is concurrent with a collection. The
    * part of the slot usually has the key too, with all its siblings, and is preferred.
@@ -43,7 +50,8 @@ class EntryDecoder {
   #staging: StagingArea | undefined;
   #pages = createMemoryPages();
 
-  constructor(keyspace: ClusterKeyspace, nowMs: number) {
+  constructor(keyspace: ClusterKeyspace, nowMs: number, onDamaged: (key: Buffer) => void) {
+    this.#onDamaged = onDamaged;
     this.#keyspace = keyspace;
     this.#nowMs = nowMs;
   }
@@ -68,6 +76,8 @@ class EntryDecoder {
   }
 
   *#decodeChunk({ isFirst, isLast, key, pages, value }: Chunk): Entries {
+    // A damaged collection has left its first pages behind.
+    if (isFirst) this.dropPages();
     if (isFirst && !isLast) {
       this.#staging = new StagingArea();
       this.#pages = this.#staging.pagesOf(NO_PAGES);
@@ -88,9 +98,15 @@ class EntryDecoder {
     else yield { keyspace, key, values: values.filter(({ isCollection }) => !isCollection) };
   }
 
-  #decodeCollection(key: Buffer, { expiresAt, value }: Value): Entries {
+  *#decodeCollection(key: Buffer, { expiresAt, value }: Value): Entries {
     const stored = { keyspace: this.#keyspace.name, key, value, expiresAt };
-    return decodeCollection(stored, this.#pages, this.#nowMs);
+    try {
+      yield* decodeCollection(stored, this.#pages, this.#nowMs);
+    } catch (error) {
+      // A large string has a page of another revision than its head.
+      if (!hasCode(error, 'CORRUPTION')) throw error;
+      this.#onDamaged(key);
+    }
   }
 }
 

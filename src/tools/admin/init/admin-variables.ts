@@ -1,7 +1,7 @@
 // Generates admin.env, whose variables point the command line at the cluster.
 
 import { resolve } from 'node:path';
-import { asShellWord } from '../shell-word.ts';
+import { asShellWord } from '../../../cluster/node/conditions/shell-word.ts';
 import { FILES, type Inventory, listMembers } from './cluster-directory.ts';
 
 const URL_LINE = /^export KVORUM_URL=.*$/m;

@@ -151,7 +151,7 @@ function chooseBindAddresses(node: PlannedNode): ConfigFile {
  * Nodes on one server get the same `host`, so that they share no key. With too few servers, as in a
  * trial on one machine, that would cost replicas, so each node counts as a host.
  */
-function buildMemberTable(node: PlannedNode, nodes: readonly PlannedNode[]): MemberTable {
+export function buildMemberTable(node: PlannedNode, nodes: readonly PlannedNode[]): MemberTable {
   const first = findFirstOnServer(node, nodes);
   const sharesHost = first !== node && countServers(nodes) >= SAFE_SERVER_COUNT;
   return sharesHost ? { ...node, host: first.name } : node;

@@ -282,6 +282,17 @@ test('a further data center gets a warning until gossip is set for it', async (t
   doesNotMatch((await addNodes('c@west', options)).warnings.join(), /gossip/);
 });
 
+test('two data centers are warned that they do not survive the loss of either', async (t) => {
+  const { options } = setUp(t);
+  const created = await createCluster('a@east,b@east,c@east,d@west,e@west,f@west', options);
+  const tie = /with n = { east = 3, west = 3 } and local-quorum, the loss of east or west would/;
+  match(created.warnings.join(), tie);
+  match(created.warnings.join(), /would stop collections, and even GET or SET: set a number/);
+  const grown = await addNodes('g@north', options);
+  doesNotMatch(grown.warnings.join(), /the loss of/);
+  match(grown.warnings.join(), /data center north has a single copy/);
+});
+
 test('a renewal changes only the certificates, which never outlive the authority', async (t) => {
   const { out, options } = setUp(t);
   await createCluster('a,b', options);

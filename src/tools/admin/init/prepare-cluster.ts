@@ -41,6 +41,7 @@ import {
   listMissingFiles,
   nameService,
 } from './node-files.ts';
+import { warnOfGrownLayout, warnOfNewLayout } from './planned-layout.ts';
 import {
   DEFAULT_PROXY_ADDRESS,
   formatProxyConfig,
@@ -94,6 +95,7 @@ export async function createCluster(
       expiry,
       warnings: [
         ...listWarnings(nodes),
+        ...warnOfNewLayout(nodes),
         ...listProxyWarnings(proxyAddresses),
         ...warnOfLifetime(expiry),
       ],
@@ -141,6 +143,7 @@ export async function addNodes(hosts: string, { out, days }: InitOptions): Promi
     const expiry = computeExpiry(authority, days);
     const warnings = [
       ...listWarnings(members),
+      ...warnOfGrownLayout(members),
       ...listMissingFiles(template),
       ...warnOfLifetime(expiry),
     ];

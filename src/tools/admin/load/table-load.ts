@@ -1,6 +1,5 @@
 // The client's side of a load into one keyspace (cluster/keyspace/load/). A load is identified by
-// the time at which it began, so any node can take any of its requests. Its lease keeps the
-// tombstones of clients, whose deletes must win against the loaded keys.
+// the time at which it began, so any node can take any of its requests.
 
 import { hasCode } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
@@ -9,16 +8,13 @@ import type { BegunLoad, LoadResponse } from '../../../server/api/loads.ts';
 import { type ClusterCopies, isTransient, isUnknownRoute } from '../backup/cluster-copies.ts';
 import { keyspacePath, queryOf } from '../http-request.ts';
 import { retry } from '../retry.ts';
+import { BRIEF_RETRY_MS, LoadLease, pathOfLoad } from './load-lease.ts';
 
-/** A node that has restarted must learn of the load before its first purge, 5 seconds later. */
-const RENEWAL_MS = 2_000;
 /** A busy cluster paces a load by answering late. */
 const BATCH_TIMEOUT_MS = 300_000;
 /** A batch is retried for this long after its first failure. */
 const BATCH_RETRY_MS = 60_000;
 const RETRY_PAUSE_MS = 500;
-/** Long enough to try each of three nodes. */
-const BRIEF_RETRY_MS = 1_000;
 /**
  * Empty last slots show an interrupted load if evenly spread keys would have put this many keys
  * there. Chance leaves them empty with a probability of e^-20.
@@ -28,6 +24,8 @@ const MISSING_KEYS_MIN = 20;
 /** Why the keys must be written one by one, as a clause for the user. */
 export interface LoadRefusal {
   readonly refusal: string;
+  /** The time for a LoadLease, if the node offers a lease without a load. */
+  readonly leaseTime?: number | undefined;
 }
 
 export class TableLoad {
@@ -44,17 +42,16 @@ export class TableLoad {
   readonly acceptsStoredFormats: boolean;
   /** What the size limit of the keyspace leaves. Unlike a command, a batch may exceed it. */
   readonly allowedBytes: number;
+  readonly lease: LoadLease;
   readonly #cluster: ClusterCopies;
-  readonly #keyspace: string;
-  readonly #renewals: NodeJS.Timeout;
 
   /** Rejects like ClusterCopies.request(). The caller must end() the load. */
   static async begin(cluster: ClusterCopies, keyspace: string): Promise<TableLoad | LoadRefusal> {
     const path = `${keyspacePath(keyspace)}/loads`;
     const request = { method: 'POST', path, retryMs: BRIEF_RETRY_MS } as const;
     try {
-      const { load, refusal = '' } = await cluster.requestJson<LoadResponse>(request);
-      return load === undefined ? { refusal } : new TableLoad(cluster, keyspace, load);
+      const { leaseTime, load, refusal = '' } = await cluster.requestJson<LoadResponse>(request);
+      return load === undefined ? { refusal, leaseTime } : new TableLoad(cluster, keyspace, load);
     } catch (error) {
       if (isUnknownRoute(error)) return { refusal: 'the node runs an earlier release' };
       if (hasCode(error, 'NOT_PERMITTED')) {
@@ -78,16 +75,12 @@ export class TableLoad {
     this.acceptsStoredFormats = begun.acceptsStoredFormats;
     this.allowedBytes = (begun.sizeLimitBytes || Number.POSITIVE_INFINITY) - begun.usedBytes;
     this.#cluster = cluster;
-    this.#keyspace = keyspace;
-    const renewal = { method: 'PUT', path: this.#path, retryMs: BRIEF_RETRY_MS } as const;
-    // A failure that lasts is reported by the next batch.
-    const renew = () => Promise.allSettled([cluster.requestJson(renewal)]);
-    this.#renewals = setInterval(renew, RENEWAL_MS).unref();
+    this.lease = new LoadLease(cluster, keyspace, begun.time);
   }
 
   /** Rejects with DISK_FULL unless the cluster has room for entries of this total size. */
   async checkRoom(bytes: number): Promise<void> {
-    const path = `${this.#path}${queryOf({ bytes: Math.ceil(bytes) })}`;
+    const path = `${this.lease.path}${queryOf({ bytes: Math.ceil(bytes) })}`;
     await this.#cluster.requestJson({ method: 'PUT', path });
   }
 
@@ -95,7 +88,7 @@ export class TableLoad {
   send(batch: Buffer): Promise<BatchResult> {
     const request = {
       method: 'POST',
-      path: `${this.#path}/batches`,
+      path: `${this.lease.path}/batches`,
       body: batch,
       timeoutMs: BATCH_TIMEOUT_MS,
       retryMs: 0,
@@ -111,22 +104,13 @@ export class TableLoad {
   }
 
   /** Never rejects, because the lease also ends by itself. */
-  async end(): Promise<void> {
-    clearInterval(this.#renewals);
-    await Promise.allSettled([TableLoad.end(this.#cluster, this.#keyspace, this.time)]);
-  }
-
-  get #path(): string {
-    return pathOfLoad(this.#keyspace, this.time);
+  end(): Promise<void> {
+    return this.lease.end();
   }
 }
 
 export function describeRefusal(reason: string): string {
   return `Writing key by key, which is slower than loading tables: ${reason}.`;
-}
-
-function pathOfLoad(keyspace: string, time: number): string {
-  return `${keyspacePath(keyspace)}/loads/${time}`;
 }
 
 /** Batches are sent in the order of their slots, so an interrupted load leaves the last empty. */

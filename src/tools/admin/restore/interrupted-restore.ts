@@ -1,8 +1,9 @@
-// Lets the same command continue an interrupted restore. A restore that needs empty keyspaces has
-// the cluster record its source until it ends (cluster/keyspace/load/unfinished-restores.ts).
+// Lets the same command continue an interrupted restore. A restore has the cluster record its
+// source until it ends (cluster/keyspace/load/unfinished-restores.ts). With `--missing` or
+// `--replace`, the record only serves the status, because these options decide on each key.
 
 import { createHash } from 'node:crypto';
-import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
+import { RESTORE_EXTENTS, type RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import type { Manifest, SavedKeyspace } from '../backup/backup-directory.ts';
 import type { ClusterCopies } from '../backup/cluster-copies.ts';
 
@@ -16,7 +17,7 @@ interface RecordedRequest {
 }
 
 export interface RestoreRecords {
-  /** The keyspaces in which the same restore was interrupted. */
+  /** The keyspaces in which this restore continues an interrupted run of the same command. */
   readonly interrupted: readonly string[];
   /** The sources to record before the first key is written, by the names of their keyspaces. */
   readonly toBegin: ReadonlyMap<string, string>;
@@ -38,19 +39,29 @@ export async function planRecords(
     const { name } = saved;
     const source = identifySource(request, saved);
     const recorded = unfinished.get(name);
-    if (recorded === source) interrupted.push(name);
+    const isContinued = extent === undefined && recorded === source;
+    if (isContinued) interrupted.push(name);
     // A restore of some keys does not take the place of another restore.
-    const isBesideOther = match !== undefined && recorded !== undefined && recorded !== source;
+    const ownSources = [undefined, ...RESTORE_EXTENTS].map((each) =>
+      identifySource({ ...request, extent: each }, saved),
+    );
+    const isBesideOther =
+      match !== undefined && recorded !== undefined && !ownSources.includes(recorded);
     if (isDryRun || isBesideOther) continue;
-    if (extent === undefined) toBegin.set(name, source);
-    if (extent === undefined || recorded !== undefined) toEnd.push(name);
+    // A continuation keeps the record, because the deletes since the first run still count.
+    if (!isContinued && saved.keys > 0) toBegin.set(name, source);
+    if (toBegin.has(name) || recorded !== undefined) toEnd.push(name);
   }
   return { interrupted, toBegin, toEnd };
 }
 
 /** The result is the same for a copy of the backup in another location. */
-function identifySource({ manifest, match }: RecordedRequest, saved: SavedKeyspace): string {
+function identifySource(
+  { extent, manifest, match }: RecordedRequest,
+  saved: SavedKeyspace,
+): string {
   const { begunAt, clusterId, clusterUuid, number } = manifest;
   const identity = [clusterUuid ?? clusterId, number, begunAt, saved.number, match];
+  if (extent !== undefined) identity.push(extent);
   return createHash('sha256').update(JSON.stringify(identity)).digest('hex');
 }

@@ -7,6 +7,7 @@ import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import { countValues } from '../../../cluster/keyspace/slot-reads/part-contents.ts';
 import { isPage } from '../../../cluster/node/backup-format.ts';
+import type { Definitions } from '../../../server/api/maintenance.ts';
 import type { Manifest, SavedKeyspace } from '../backup/backup-directory.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';
@@ -15,6 +16,8 @@ import { SavedSlots } from '../backup/saved-slots.ts';
 import { planRecords, type RestoreRecords } from './interrupted-restore.ts';
 import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
+import { selectDefinitions } from './restore-definitions.ts';
+import { refuseOldCluster } from './restore-release.ts';
 
 export interface RestoreRequest {
   readonly store: BackupStore;
@@ -60,6 +63,8 @@ export interface RestorePlan extends Selection {
   /** Whether existing keys are accepted because they come from an interrupted restore. */
   readonly isContinuation: boolean;
   readonly records: RestoreRecords;
+  /** The definitions to write after the keys; undefined if the restore has only keys. */
+  readonly definitions: Definitions | undefined;
 }
 
 export interface PlannedKeyspace {
@@ -94,7 +99,7 @@ function listUnusedKeyspaces({ definitions, keyspaces }: Manifest): SavedKeyspac
 }
 
 /**
- * Rejects with NO_SUCH_KEYSPACE, with NOT_UPGRADED if the node lacks an option, or with BAD_OPTION
+ * Rejects with NO_SUCH_KEYSPACE, with NOT_UPGRADED if the cluster is too old, or with BAD_OPTION
  * if a keyspace has keys or would lose siblings.
  */
 export async function planRestore(request: RestoreRequest): Promise<RestorePlan> {
@@ -107,6 +112,16 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   const files = manifest.files.map(({ name }) => name);
   const selection = { request, glob, slots: await SavedSlots.read(store, files) };
   const { chosen, steps } = await chooseKeyspaces(selection, current);
+  const definitions = chooseDefinitions(request);
+  const { slots } = selection;
+  await refuseOldCluster(cluster, {
+    store,
+    manifest,
+    slots,
+    keyspaces: chosen,
+    match: glob,
+    definitions,
+  });
   const planned = steps.map((step) => step.saved);
   const targets = [...planned, ...current];
   const missing = chosen.filter(({ name }) => !includesName(targets, name));
@@ -126,7 +141,7 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
     keyspaces.map(({ saved }) => saved),
   );
   const { interrupted } = records;
-  const isContinuation = extent === undefined && interrupted.length > 0;
+  const isContinuation = interrupted.length > 0;
   if (extent === undefined) {
     const others = keyspaces.filter(({ saved }) => !interrupted.includes(saved.name));
     await refuseKeys(selection, others);
@@ -135,7 +150,13 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   for (const { name } of isReplacingAll(request) ? current : []) {
     if (!includesName(chosen, name) && (await hasObjects(cluster, name))) untouched.push(name);
   }
-  return { ...selection, steps, keyspaces, untouched, isContinuation, records };
+  return { ...selection, steps, keyspaces, untouched, isContinuation, records, definitions };
+}
+
+function chooseDefinitions(request: RestoreRequest): Definitions | undefined {
+  const { into, isKeysOnly, keyspace, manifest, match } = request;
+  if (isKeysOnly || into !== undefined || match !== undefined) return undefined;
+  return manifest.definitions && selectDefinitions(manifest.definitions, keyspace?.name);
 }
 
 /** Returns the keyspaces to restore under their names in the cluster, and what to define first. */

@@ -4,15 +4,22 @@
 // cluster. The other slots are sent in portions (restore-portions.ts), several portions
 // concurrently. A dry run sends the same slots, and the node counts their keys instead of writing
 // them. The slots of an empty keyspace are loaded as tables instead (restore-tables.ts).
+//
+// A continuation keeps the deletes since the first run (keyspace/load/deleted-slots.ts). Where they
+// have left tombstones, it restores with the time of that run. Where they may have been purged, it
+// only counts the absent keys.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import type { RestoreSurvey } from '../../../cluster/keyspace/load/unfinished-restores.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import { addCounts, countSavedKeys } from '../../../cluster/node/backup-format.ts';
 import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
 import { manifestName, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
 import { hasSameUuid } from '../backup/backup-origin.ts';
 import { corruptionError } from '../backup/backup-store.ts';
+import type { RestoreOptions } from '../backup/cluster-copies.ts';
 import { totalsOf } from '../backup/saved-slots.ts';
+import { LoadLease } from '../load/load-lease.ts';
 import { describeRefusal, TableLoad } from '../load/table-load.ts';
 import { Progress } from '../progress.ts';
 import {
@@ -27,12 +34,14 @@ import {
   readRestorePortions,
   type SavedContents,
 } from './restore-portions.ts';
-import { loadSlots } from './restore-tables.ts';
+import { loadSlots, type SlotLoadOptions } from './restore-tables.ts';
 
 export interface RestoredKeyspace extends RestoreCounts {
   readonly name: string;
   /** The siblings that the restore dropped; absent if there were none. */
   readonly dropped?: DroppedSiblings;
+  /** The keys that were not written, because clients may have deleted them; absent if none. */
+  readonly withheld?: number;
 }
 
 /** A keyspace whose slots have been compared with the cluster. */
@@ -41,7 +50,12 @@ interface ComparedKeyspace extends PlannedKeyspace {
   /** The saved slots that the cluster has unchanged. */
   readonly unchanged: readonly Slot[];
   readonly load?: TableLoad | undefined;
-  restorePortion(portion: RestorePortion): Promise<RestoreCounts>;
+  /** Present if an interrupted restore is continued. */
+  readonly survey?: RestoreSurvey | undefined;
+  restorePortion(
+    portion: RestorePortion,
+    overrides?: Partial<RestoreOptions>,
+  ): Promise<RestoreCounts>;
 }
 
 const CONCURRENT_PORTIONS = 4;
@@ -54,43 +68,68 @@ export async function restoreKeys(
   plan: RestorePlan,
   onNote: (text: string) => void = () => undefined,
 ): Promise<RestoredKeyspace[]> {
-  const loads = new Map<PlannedKeyspace, TableLoad>();
+  const leases: LoadLease[] = [];
+  let isUnfinished = false;
   try {
-    await beginLoads(plan, loads, onNote);
-    await plan.request.cluster.beginRestore(plan.records.toBegin);
+    const loads = await beginLoads(plan, leases, onNote);
+    const { cluster } = plan.request;
     const keyspaces: ComparedKeyspace[] = [];
     for (const keyspace of plan.keyspaces) {
-      keyspaces.push({ ...(await compareSlots(plan, keyspace)), load: loads.get(keyspace) });
+      const { name } = keyspace.saved;
+      const compared = await compareSlots(plan, keyspace);
+      // The times of the load and of the comparison protect the deletes that follow the survey.
+      const isContinued = plan.records.interrupted.includes(name);
+      const survey = isContinued ? await cluster.surveyRestore(name) : undefined;
+      keyspaces.push({ ...compared, survey, load: loads.get(keyspace) });
     }
-    return await sendKeyspaces(plan, keyspaces);
+    await cluster.beginRestore(plan.records.toBegin);
+    isUnfinished = true;
+    const results = await sendKeyspaces(plan, keyspaces);
+    isUnfinished = false;
+    return results;
   } finally {
-    await Promise.all([...loads.values()].map((load) => load.end()));
+    // A prompt continuation then still finds the tombstones of clients.
+    if (isUnfinished) for (const lease of leases) lease.letExpire();
+    else await Promise.all(leases.map((lease) => lease.end()));
   }
 }
 
-/** Adds a load for each keyspace that is empty. Rejects with DISK_FULL. */
+/**
+ * Begins the loads, and adds their leases to `leases`. A keyspace that is written key by key needs
+ * a lease too, or purges would erase the tombstones of clients before the restore has reached them.
+ * Rejects with DISK_FULL.
+ */
 async function beginLoads(
   plan: RestorePlan,
-  loads: Map<PlannedKeyspace, TableLoad>,
+  leases: LoadLease[],
   onNote: (text: string) => void,
-): Promise<void> {
+): Promise<Map<PlannedKeyspace, TableLoad>> {
+  const { cluster } = plan.request;
+  const loads = new Map<PlannedKeyspace, TableLoad>();
   const refusals = new Set<string>();
   let bytes = 0;
   for (const keyspace of plan.request.isDryRun ? [] : plan.keyspaces) {
     const { name, number } = keyspace.saved;
     if (plan.slots.of(number).size === 0) continue;
-    const load = await TableLoad.begin(plan.request.cluster, name);
-    if (!(load instanceof TableLoad)) refusals.add(load.refusal);
-    else if (load.fromSlot === SLOT_COUNT) await load.end();
-    else {
+    const load = await TableLoad.begin(cluster, name);
+    if (load instanceof TableLoad) {
       loads.set(keyspace, load);
+      leases.push(load.lease);
       const parts = plan.slots.partsOf([{ number }]).filter(({ slot }) => slot >= load.fromSlot);
       bytes += parts.reduce((sum, { length }) => sum + length, 0);
+    } else {
+      refusals.add(load.refusal);
+      if (load.leaseTime === undefined) continue;
+      const lease = new LoadLease(cluster, name, load.leaseTime);
+      leases.push(lease);
+      await lease.renew();
     }
   }
   for (const refusal of refusals) onNote(describeRefusal(refusal));
   // The keyspaces share the disks. The size of the keys that match a pattern is unknown.
-  if (plan.glob === undefined) for (const load of loads.values()) await load.checkRoom(bytes);
+  if (plan.glob !== undefined) return loads;
+  for (const load of loads.values()) if (load.fromSlot < SLOT_COUNT) await load.checkRoom(bytes);
+  return loads;
 }
 
 async function sendKeyspaces(
@@ -106,7 +145,7 @@ async function sendKeyspaces(
   const progress = new Progress(isDryRun ? 'dry run' : 'restore');
   try {
     for (const keyspace of keyspaces) {
-      const { differing, dropped, load, saved } = keyspace;
+      const { dropped, saved } = keyspace;
       const sum = await countUnchangedKeys(plan, keyspace);
       const onCounts = (counts: RestoreCounts) => {
         addCounts(sum, counts);
@@ -118,20 +157,16 @@ async function sendKeyspaces(
         progress.show({ share: done.slots / total, keys: done.keys, bytes: done.bytes });
       };
       const contents = selectContents(plan, saved, onDamaged);
-      const fromSlot = load?.fromSlot ?? SLOT_COUNT;
-      const isLoaded = (slot: Slot) => slot >= fromSlot && contents.layers.has(slot);
-      const otherSlots = differing.filter((slot) => !isLoaded(slot));
-      await sendPortions(readRestorePortions(contents, otherSlots), async (portion) => {
-        onCounts(await keyspace.restorePortion(portion));
-        onSent({ bytes: portion.parts.length, slotCount: portion.slotCount });
-      });
-      if (load !== undefined) {
-        await loadSlots(contents, { load, slots: differing.filter(isLoaded), onSent, onCounts });
-      }
+      const withheld = await sendSlots(keyspace, contents, { onSent, onCounts });
       // Most clusters have a dozen databases that nobody uses.
       const isUnused = plan.slots.of(saved.number).size === 0 && sumCounts(sum) === 0;
       if (isUnused && keyspaces.length > 1) continue;
-      results.push({ name: saved.name, ...sum, ...(dropped && { dropped }) });
+      results.push({
+        name: saved.name,
+        ...sum,
+        ...(dropped && { dropped }),
+        ...(withheld > 0 && { withheld }),
+      });
     }
   } finally {
     progress.end();
@@ -141,6 +176,38 @@ async function sendKeyspaces(
   const what = `${damaged.length} collections lack pages (${examples})`;
   const others = `all other keys ${isDryRun ? 'would be' : 'were'} restored`;
   throw corruptionError(manifestName(manifest.number), `${what}; ${others}`);
+}
+
+/** Returns the number of keys that were withheld. */
+async function sendSlots(
+  { differing, load, restorePortion, survey }: ComparedKeyspace,
+  contents: SavedContents,
+  { onCounts, onSent }: Pick<SlotLoadOptions, 'onCounts' | 'onSent'>,
+): Promise<number> {
+  const groups = Object.groupBy(differing, (slot) => {
+    if (survey?.doubtful.has(slot)) return 'doubtful';
+    if (survey?.dated.has(slot)) return 'dated';
+    return slot >= (load?.fromSlot ?? SLOT_COUNT) && contents.layers.has(slot) ? 'loaded' : 'other';
+  });
+  const { dated = [], doubtful = [], loaded = [], other = [] } = groups;
+  const send = (slots: readonly Slot[], restore: ComparedKeyspace['restorePortion']) => {
+    return sendPortions(readRestorePortions(contents, slots), async (portion) => {
+      onCounts(await restore(portion));
+      onSent({ bytes: portion.parts.length, slotCount: portion.slotCount });
+    });
+  };
+  let withheld = 0;
+  await send(doubtful, async (portion) => {
+    const counts = await restorePortion(portion, { dryRun: true });
+    withheld += counts.written;
+    return { ...counts, written: 0 };
+  });
+  await send(dated, (portion) => restorePortion(portion, { time: String(survey?.time) }));
+  await send(other, restorePortion);
+  if (load !== undefined && loaded.length > 0) {
+    await loadSlots(contents, { load, slots: loaded, onSent, onCounts });
+  }
+  return withheld;
 }
 
 function sumCounts({ written, deleted, left }: RestoreCounts): number {
@@ -173,8 +240,8 @@ async function compareSlots(
     ...keyspace,
     differing: slots.filter((slot) => (extent === 'all' || isSaved(slot)) && !isUnchanged(slot)),
     unchanged: slots.filter((slot) => isSaved(slot) && isUnchanged(slot)),
-    restorePortion: ({ hasPagedString, parts }) => {
-      const options = { extent, time, match, dryRun: isDryRun, hasPagedString };
+    restorePortion: ({ hasPagedString, parts }, overrides) => {
+      const options = { extent, time, match, dryRun: isDryRun, hasPagedString, ...overrides };
       return cluster.restore(name, options, parts);
     },
   };

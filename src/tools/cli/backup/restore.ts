@@ -16,6 +16,7 @@ import { ClusterCopies } from '../../admin/backup/cluster-copies.ts';
 import { describeDamaged, readManifests } from '../../admin/backup/manifest-file.ts';
 import { formatSeconds } from '../../admin/progress.ts';
 import { describeEmptiedKeyspaces } from '../../admin/restore/emptied-keyspaces.ts';
+import { describeOmittedIndexes } from '../../admin/restore/omitted-indexes.ts';
 import {
   describeRecreated,
   previewKeyspaces,
@@ -26,7 +27,6 @@ import {
   describeSaved,
   listOmitted,
   restoreDefinitions,
-  selectDefinitions,
 } from '../../admin/restore/restore-definitions.ts';
 import {
   describeDropped,
@@ -75,7 +75,7 @@ Examples:
 
 The cluster may have any number of nodes. Client writes during the restore are kept, except in a
 linearizable keyspace: stop its clients first. If the restore is interrupted, repeat the same
-command. KVORUM_URL is the default for --url.
+command, or give it up with --abandon. KVORUM_URL is the default for --url.
 ${S3_HELP}
 Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
 
@@ -83,6 +83,9 @@ const KEYS_ONLY =
   'This backup has keys only: an earlier release wrote it, without users, functions or keyspaces.';
 const ADVICE_ON_MATCH =
   'Expired keys do not count. Check the pattern, or choose another backup with --at or --backup.';
+const ADVICE_ON_WITHHELD =
+  'Clients may have deleted them since the interrupted restore began. To write them anyway, ' +
+  'repeat the command with --missing, which brings back all deleted keys; --match selects some.';
 const ADVICE_ON_OMITTED =
   'Remove the cause and repeat it with --missing. --replace overwrites users and libraries, ' +
   '--print-keyspaces shows the keyspaces to configure, and --keys-only ignores all of these.';
@@ -101,6 +104,7 @@ interface RestoreFlags extends LocationFlags {
   readonly printKeyspaces?: boolean;
   readonly list?: boolean;
   readonly check?: boolean;
+  readonly abandon?: string;
 }
 
 type ListRow = Pick<Manifest, 'number' | 'begunAt' | 'keyspaces'> & { readonly fileCount: number };
@@ -119,7 +123,7 @@ const COLUMNS: readonly Column<ListRow>[] = [
 
 export function defineRestore(command: Command): void {
   addLocationOptions(addHttpOptions(command, '60s'))
-    .argument('<location>', 'the backup directory, or s3://BUCKET/PREFIX')
+    .argument('[location]', 'the backup directory, or s3://BUCKET/PREFIX')
     .option('--backup <number>', 'number or date of a backup, as in --list (default: the latest)')
     .option('--at <time>', 'the latest backup before this time: "2026-11-20 14:05", "10m ago"')
     .option('--keyspace <name>', 'only this keyspace or database number, and no users or functions')
@@ -127,15 +131,23 @@ export function defineRestore(command: Command): void {
     .option('--into <name>', 'write the keys into this other keyspace, which is created if missing')
     .option('--missing', 'write only keys that the cluster does not have')
     .option('--replace', 'reset every key to the backup, and delete keys created since')
-    .option('--keys-only', 'ignore the users, functions, keyspaces and settings of the backup')
+    .option('--keys-only', 'ignore the users, functions, indexes, keyspaces and settings')
     .option('--drop-siblings', 'where the conflict rule has become latest, keep the newest value')
     .option('--dry-run', 'only count the keys that would be written and deleted')
     .option('--print-keyspaces', "only print the backup's keyspaces as configuration")
     .option('--list', 'only list the backups')
     .option('--check', 'only verify all files of the backup')
+    .option('--abandon <keyspace>', 'only give up an interrupted restore, and keep the keys')
     .addHelpText('after', HELP)
-    .action(async (location: string, flags: RestoreFlags) => {
-      const { at, backup } = flags;
+    .action(async (location: string | undefined, flags: RestoreFlags) => {
+      const { abandon, at, backup } = flags;
+      if (abandon !== undefined) return await abandonRestore(abandon, location, flags);
+      if (location === undefined) {
+        throw badOption(
+          'the location of the backup is missing',
+          'Name it: kvorum restore DIRECTORY',
+        );
+      }
       if (at !== undefined && backup !== undefined) {
         throw badOption('--at and --backup cannot be combined', 'Give a time or a number.');
       }
@@ -153,6 +165,25 @@ export function defineRestore(command: Command): void {
         await pin?.release();
       }
     });
+}
+
+async function abandonRestore(name: string, location: string | undefined, flags: RestoreFlags) {
+  if (location !== undefined || flags.dryRun) {
+    const fix = `Run kvorum restore --abandon ${name}`;
+    throw badOption('--abandon takes neither a location nor --dry-run', fix);
+  }
+  const cluster = await ClusterCopies.open(flags);
+  const unfinished = [...((await cluster.unfinishedRestores())?.keys() ?? [])];
+  if (!unfinished.includes(name)) {
+    const fix = `The keyspaces with unfinished restores are: ${unfinished.join(', ') || 'none'}.`;
+    throw badOption(`no restore into keyspace "${name}" is unfinished`, fix);
+  }
+  await cluster.endRestore([name]);
+  printOutput(
+    flags,
+    { abandoned: name },
+    () => `${name}: the restore is given up, and no key was changed`,
+  );
 }
 
 /** Throws BAD_OPTION for a pattern that would not select what the user has in mind. */
@@ -184,7 +215,10 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
     isDryRun: flags.dryRun,
   });
   if (plan.isContinuation) printNote('Continuing an interrupted restore of this backup.');
+  const omittedIndexes = await describeOmittedIndexes(plan);
   const results = await runPlan(plan, flags);
+  warnings.push(...omittedIndexes);
+  for (const warning of omittedIndexes) warn(warning);
   const { number: backup, snapshotAt } = manifest;
   const { untouched } = plan;
   const { dryRun, json, keysOnly, match } = flags;
@@ -198,12 +232,13 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
   if (json) printJson({ backup, snapshotAt, dryRun, ...results, untouched, warnings });
   for (const name of untouched) warn(`keyspace ${name} is not in the backup, and keeps its keys`);
   if (manifest.definitions === undefined && !keysOnly && match === undefined) printNote(KEYS_ONLY);
+  reportWithheld(results.keyspaces);
   reportOmitted(results.omitted);
 }
 
 /** Restores the keyspaces, the keys and the other definitions, and prints each result. */
 async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
-  const { cluster, into, isDryRun, isKeysOnly, keyspace, manifest, match } = plan.request;
+  const { cluster, isDryRun, keyspace, manifest } = plan.request;
   const print = (lines: readonly string[]) => {
     if (!flags.json) for (const line of lines) printData(`${line}\n`);
   };
@@ -211,10 +246,9 @@ async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
   print(created.map(describeRecreated));
   const keyspaces = await restoreKeys(plan, printNote);
   print(keyspaces.map((each) => formatRestored(each, flags)));
-  const wantsDefinitions = !isKeysOnly && into === undefined && match === undefined;
-  const saved = wantsDefinitions ? manifest.definitions : undefined;
+  const saved = plan.definitions && manifest.definitions;
   if (isDryRun) {
-    if (saved !== undefined) print(describeSaved(selectDefinitions(saved, keyspace?.name)));
+    if (plan.definitions !== undefined) print(describeSaved(plan.definitions));
     print(['This was a dry run. Nothing was changed.']);
   }
   const { toEnd } = plan.records;
@@ -227,6 +261,13 @@ async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
   const definitions = await restoreDefinitions(cluster, saved, { existing, onlyKeyspace, toEnd });
   print(describeRestored(definitions));
   return { created, keyspaces, definitions, omitted: listOmitted(definitions) };
+}
+
+function reportWithheld(keyspaces: readonly RestoredKeyspace[]): void {
+  const count = keyspaces.reduce((sum, { withheld = 0 }) => sum + withheld, 0);
+  if (count === 0) return;
+  printNote(`${count} keys of the backup are withheld. ${ADVICE_ON_WITHHELD}`);
+  process.exitCode = EXIT.partial;
 }
 
 function reportOmitted(omitted: readonly string[]): void {
@@ -290,11 +331,12 @@ function printCheckResult({ number, files }: Manifest, { json }: RestoreFlags): 
 }
 
 function formatRestored(keyspace: RestoredKeyspace, { dryRun }: RestoreFlags): string {
-  const { name, written, deleted, left, expired = 0, dropped } = keyspace;
+  const { name, written, deleted, left, expired = 0, dropped, withheld } = keyspace;
   const verb = dryRun ? 'would be written' : 'written';
   return [
     `${name}: ${written} keys ${verb}, ${deleted} deleted, ${left - expired} left as they are`,
     ...(expired === 0 ? [] : [`${expired} expired`]),
+    ...(withheld === undefined ? [] : [`${withheld} withheld`]),
     ...(dropped === undefined
       ? []
       : [`${dryRun ? 'would drop' : 'dropped'} ${describeDropped(dropped)}`]),

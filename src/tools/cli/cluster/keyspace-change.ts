@@ -170,7 +170,10 @@ async function alter(name: string, flags: ChangeFlags, command: Command): Promis
   await finish(change, flags);
 }
 
-function printPlan({ plan }: ChangeResponse, { dryRun, force }: ChangeFlags): void {
+export function printPlan(
+  { plan }: { readonly plan: Omit<ChangeResponse['plan'], 'changes'> },
+  { dryRun, force }: ChangeFlags,
+): void {
   const { bytes, copyLoss, durationMs, slots, waitsFor, warnings } = plan;
   const costs = [
     `${slots} slots migrate`,

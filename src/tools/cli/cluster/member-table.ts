@@ -129,6 +129,7 @@ function formatState({ state, health, outage }: MemberRow): string {
   const fault = health.fault ?? (health.isDiskFull ? 'disk-full' : '');
   const conditions = {
     joining: state === 'joining',
+    standby: state === 'standby',
     leaving: state === 'leaving',
     slow: health.isSlow && health.state !== 'down' && health.state !== 'left',
     [fault.replace('-', ' ')]: fault !== '',

@@ -38,18 +38,21 @@ interface BlockingNodes {
   readonly sinceOf?: (name: string) => string;
   /** Whether the queried node cannot tell that a node is down. */
   readonly mayBeRunning?: (name: string) => boolean;
+  /** Whether other lines say what to do about a node that is down. */
+  readonly hasAdvice?: boolean;
 }
 
 /** Returns a line for each node that blocks the migration, with what an operator can do. */
 export function formatBlockingNodes(
   { slotsWaiting, waitsFor }: MigrationProgress,
-  { sinceOf = () => '', mayBeRunning }: BlockingNodes = {},
+  { sinceOf = () => '', mayBeRunning, hasAdvice }: BlockingNodes = {},
 ): string[] {
   return waitsFor.map((name) => {
     if (mayBeRunning?.(name)) {
       return `  ${slotsWaiting} slots wait for ${name}, unreachable: run kvorum status there`;
     }
     const remedies = `start it, replace it, or kvorum leave ${machineOf(name)} --lost`;
-    return `  ${slotsWaiting} slots wait for ${name}, down${sinceOf(name)}: ${remedies}`;
+    const line = `  ${slotsWaiting} slots wait for ${name}, down${sinceOf(name)}`;
+    return hasAdvice ? line : `${line}: ${remedies}`;
   });
 }

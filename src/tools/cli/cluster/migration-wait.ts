@@ -61,12 +61,15 @@ export async function waitForMigration(
   return await pollWithProgress(flags, initial, {
     fetch: () => fetchJson<TopologyReport>(flags, '/v1/topology'),
     isFinished,
-    describe: ({ isInMinority, moves }) => {
-      if (moves === undefined) return undefined;
-      const blocking = formatBlockingNodes(moves, { mayBeRunning: () => isInMinority });
-      return [formatMigration(moves), ...blocking].join('\n');
-    },
+    describe: describeMigration,
   });
+}
+
+/** Returns the progress of the migration; undefined if no slot is migrating. */
+export function describeMigration({ isInMinority, moves }: TopologyReport): string | undefined {
+  if (moves === undefined) return undefined;
+  const blocking = formatBlockingNodes(moves, { mayBeRunning: () => isInMinority });
+  return [formatMigration(moves), ...blocking].join('\n');
 }
 
 interface Polling<State> {

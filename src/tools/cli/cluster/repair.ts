@@ -6,7 +6,7 @@ import { hasCode } from '../../../base/errors.ts';
 import { reachableAddress } from '../../../base/ids.ts';
 import { isSameMachine } from '../../../base/process-names.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
-import type { NamedRepair } from '../../../cluster/node/repair-scheduler.ts';
+import type { NamedRepair } from '../../../dynamo/replication/repair/repair-scheduler.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
 import { requireCluster } from '../../admin/cluster-check.ts';
 import { fetchJson, resolveHttpUrl, sendJson } from '../../admin/http-request.ts';

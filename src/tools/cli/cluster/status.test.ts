@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import type { Address, NodeId } from '../../../base/ids.ts';
 import { HEALTHY, type MemberStatus } from '../../../cluster/node/status.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
+import { dataCenterLines, listDataCenterRows } from './data-center-table.ts';
 import { largeCommandLines, memberTable, totalLines } from './member-table.ts';
 import { healthLines, machineLines, scaleLines, syncLines } from './status.ts';
 
@@ -128,4 +129,26 @@ test('a node of an earlier release is not healthy with a bad disk or a missing m
   const health = { ...N1.health, isDiskFull: true };
   match(report('open', { health }), /Degraded: .*the disk of n2 is full/s);
   match(report('open', { isAlive: false }), /Degraded: 1 of 2 nodes up/);
+});
+
+test('the data centers of a node of release 0.6.0 are listed with their nodes alone', () => {
+  const west = { ...N1, dataCenter: 'west', isAlive: false };
+  const members = [N1, { ...N1, name: 'n1~2' }, { ...west, name: 'n2' }, { ...west, name: 'n3' }];
+  const [table = ''] = dataCenterLines(listDataCenterRows({ members, dataCenters: undefined }));
+  deepEqual(table.split('\n'), [
+    'Data center  Nodes up',
+    'dc1            1 of 1',
+    'west           0 of 2',
+  ]);
+});
+
+test('the headline says so if only plain strings are served', () => {
+  const strings = { reads: 'all', writes: 'all' };
+  const majority = { reads: 'none', writes: 'none' };
+  const served = { isServing: true, reads: 'some', writes: 'some', strings, majority };
+  const page = { ...served, self: N1, members: [N1], verdict: 'degraded', conditions: [] };
+  match(
+    healthLines(page as unknown as StatusPage).join(),
+    /up, plain strings are served, but commands that need a majority are refused/,
+  );
 });

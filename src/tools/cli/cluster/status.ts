@@ -19,6 +19,7 @@ import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput, styled } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
+import { dataCenterLines } from './data-center-table.ts';
 import {
   compareNames,
   formatSilence,
@@ -63,10 +64,9 @@ During a slot migration, a node that is down blocks the slots that it holds:
 A keyspace that is not partitioned is listed with its nodes and the reason:
   Keyspace jobs is not partitioned and stays on n1, n2, n3, because of partition = "none"
 
-With several data centers the nodes are sorted by data center, and the summary counts each:
-  Degraded: 3 of 6 nodes up (east 3 of 3, west 0 of 3), some slots lack a quorum
+With several data centers, the table of kvorum data-center list follows the nodes.
 
-Exit code 3 when reads or writes of any keys are refused.
+Exit code 3 when reads or writes of any keys are refused, even if plain strings are served.
 KVORUM_URL is the default for --url.`;
 
 export function defineStatus(command: Command): void {
@@ -112,6 +112,7 @@ function formatStatus(page: StatusPage): string {
   return [
     `${cluster}, as ${self.name} sees it${stage}`,
     memberTable(members),
+    ...(page.dataCenters === undefined ? [] : dataCenterLines(page.dataCenters)),
     ...healthLines(page),
     ...scaleLines(page),
     ...largeCommandLines(members),
@@ -169,7 +170,7 @@ function rebuildLines({ rebuilds = [] }: Partial<Pick<StatusPage, 'rebuilds'>>):
 }
 
 /** Returns lines on the slot migration, and on the dead nodes that block it. */
-function migrationLines({ isInMinority, members, moves }: StatusPage): string[] {
+function migrationLines({ dataCenters, isInMinority, members, moves }: StatusPage): string[] {
   if (moves === undefined) return [];
   const sinceOf = (name: string) => {
     const silentMs = members.find((member) => member.name === name)?.health.silentMs;
@@ -179,7 +180,9 @@ function migrationLines({ isInMinority, members, moves }: StatusPage): string[] 
     const outage = members.find((member) => member.name === name)?.outage;
     return isInMinority || outage?.state === 'unreachable';
   };
-  const blocking = formatBlockingNodes(moves, { sinceOf, mayBeRunning });
+  // A data center cannot spare a node that its copies need, so the conditions have the advice.
+  const hasAdvice = dataCenters !== undefined;
+  const blocking = formatBlockingNodes(moves, { sinceOf, mayBeRunning, hasAdvice });
   const warnings = blocking.map((line) => styled('yellow', line, process.stdout));
   return [`Moving: ${formatMigration(moves)}`, ...warnings];
 }
@@ -255,7 +258,12 @@ function readEarlierHealth(page: StatusPage) {
 
 const SERVED = { all: 'are served', some: 'of some slots are refused', none: 'are refused' };
 
-function formatRejections({ reads, writes }: StatusPage): string {
+function formatRejections({ majority, reads, strings, writes }: StatusPage): string {
+  if (strings?.reads === 'all' && strings.writes === 'all') {
+    const isTotal = majority?.reads === 'none' && majority.writes === 'none';
+    const others = isTotal ? 'commands that need a majority' : 'some commands that need a majority';
+    return `plain strings are served, but ${others} are refused`;
+  }
   if (reads === 'none' && writes === 'none') return 'reads and writes are refused';
   if (reads === writes) return 'some slots lack a quorum';
   return `reads ${SERVED[reads]}, writes ${SERVED[writes]}`;

@@ -2,9 +2,11 @@
 // `kvorum/testing`. A new node joins as it would on another machine. If a node exits by itself, the
 // other nodes continue.
 
+import { existsSync } from 'node:fs';
 import type { Writable } from 'node:stream';
-import { KvorumError } from '../../../base/errors.ts';
+import { badOption, KvorumError } from '../../../base/errors.ts';
 import type { FoundNodes } from './dev-data.ts';
+import { eraseNodes } from './dev-directory.ts';
 import {
   type DevLayout,
   type DevNode,
@@ -20,6 +22,8 @@ import { type DevOptions, joinFlags, membershipFlags, startFlags } from './node-
 export interface DevClusterOptions extends DevOptions {
   /** The variables from which a flush takes its login. */
   readonly loginEnvironment: NodeJS.ProcessEnv;
+  /** The delay between data centers in each direction. */
+  readonly distanceMs?: number | undefined;
   /** The URL of the control server, which the nodes pass on to the console. */
   readonly controlUrl?: string;
   /** A pipe that every node keeps open, so that its reader can wait for their end. */
@@ -31,7 +35,7 @@ export interface DevClusterOptions extends DevOptions {
 
 export class DevCluster {
   /** A node applies a change of the faults at its next update(). */
-  readonly network = new NetworkFaults();
+  readonly network: NetworkFaults;
   readonly #layout: DevLayout;
   readonly #options: DevClusterOptions;
   /** Maps node names to their latest processes, including processes that have ended. */
@@ -39,6 +43,7 @@ export class DevCluster {
   #isStopping = false;
 
   constructor(layout: DevLayout, options: DevClusterOptions) {
+    this.network = new NetworkFaults(options.distanceMs);
     this.#layout = layout;
     this.#options = options;
   }
@@ -54,6 +59,11 @@ export class DevCluster {
 
   get children(): NodeChild[] {
     return this.names.map((name) => this.childOf(name));
+  }
+
+  /** The nodes that are not lost. */
+  get nodes(): DevNode[] {
+    return this.children.filter(({ state }) => state !== 'lost').map(({ node }) => node);
   }
 
   /** `name` must be one of `names`. */
@@ -73,14 +83,17 @@ export class DevCluster {
    * afterwards. Rejects with BAD_OPTION if there are no ports for the node, and with UNREACHABLE if
    * it exits.
    */
-  async add(): Promise<string> {
+  async add(dataCenter?: string): Promise<string> {
     // A directory without a child belongs to a node that the user has started by hand.
     const stored = listNodeNumbers(this.#layout.directory);
     let number = 1;
     while (this.#children.has(`n${number}`) || stored.includes(number)) number += 1;
-    const node = this.#layout.nodeNumbered(number);
+    const planned = this.#layout.nodeNumbered(number);
+    const others = this.nodes;
+    // A node begins a data center only on request.
+    const neighbor = others.find((each) => each.dataCenter === planned.dataCenter) ?? others[0];
+    const node = { ...planned, dataCenter: dataCenter ?? neighbor?.dataCenter };
     makeDirectories(this.#layout.directory, [node]);
-    const others = this.children.map((each) => each.node);
     await this.#spawn(node, startFlags(node, joinFlags(node, others), this.#options)).untilReady();
     return node.name;
   }
@@ -89,9 +102,17 @@ export class DevCluster {
   async restart(name: string): Promise<void> {
     const child = this.childOf(name);
     await child.kill();
+    if (child.state === 'lost') throw badOption(`${name} is lost`, 'Add a node in its place.');
     // A concurrent restart may have replaced the process already.
     if (this.#children.get(name) === child) this.#spawn(child.node, child.flags);
     await this.#children.get(name)?.untilReady();
+  }
+
+  /** Kills a node and erases its data. Its name stays taken, because it is still a member. */
+  async lose(name: string): Promise<void> {
+    const child = this.childOf(name);
+    await child.lose();
+    await eraseNodes([child.node.directory].filter(existsSync));
   }
 
   /** Stops a node that has left the cluster. */
@@ -103,15 +124,17 @@ export class DevCluster {
   /** Sends a node the faults of its links. Resolves with its view, if it has opened its data. */
   update(name: string): Promise<NodeObservation | undefined> {
     const faults: Record<string, 'cut' | number> = {};
+    const child = this.childOf(name);
     for (const { node } of this.children) {
-      const fault = this.network.faultBetween(name, node.name);
+      const fault = this.network.faultBetween(child.node, node);
       if (fault !== undefined) faults[node.peerAddress] = fault;
     }
-    return this.childOf(name).update({ faults, controlUrl: this.#options.controlUrl });
+    return child.update({ faults, controlUrl: this.#options.controlUrl });
   }
 
-  async flush(): Promise<void> {
-    const [{ node }] = this.children as [NodeChild];
+  /** Deletes all keys through the node `name`. */
+  async flush(name: string): Promise<void> {
+    const { node } = this.childOf(name);
     const { flushCluster } = await import('./flush-cluster.ts');
     await flushCluster(node.clientAddress, this.#options.loginEnvironment);
   }

@@ -25,6 +25,7 @@ import {
   writeAddressRecord,
   writeIdentity,
 } from '../../../parts/storage/open-engine.ts';
+import { DEFAULT_DATA_CENTER } from './dev-data-centers.ts';
 import {
   type DevLayout,
   type DevNode,
@@ -32,9 +33,6 @@ import {
   NODES_MAX,
   numberOfNode,
 } from './dev-layout.ts';
-
-/** The data center of a node without --dc. */
-const DEFAULT_DATA_CENTER = 'dc1';
 
 export interface FoundNodes {
   readonly nodes: readonly DevNode[];

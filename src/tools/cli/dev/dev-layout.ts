@@ -13,6 +13,7 @@ import { errnoOf } from '../../../base/host/disk/node-disk-file.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
 import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../config/sentinel-config.ts';
+import { assignDataCenters } from './dev-data-centers.ts';
 
 export interface DevLayout {
   readonly directory: string;
@@ -50,8 +51,8 @@ export interface DevLayoutOptions {
   readonly http?: string;
   readonly peer?: string;
   readonly data: string;
-  /** Names of data centers, separated by commas. Nodes are assigned to them in this order. */
-  readonly dcs?: string;
+  /** The data centers, as in `east,west` or `east=3,west=3`. */
+  readonly dcs?: string | undefined;
 }
 
 /** Computes the layout from the flags of `kvorum dev`. Throws BAD_OPTION. */
@@ -71,11 +72,7 @@ export function devLayout(options: DevLayoutOptions): DevLayout {
       `and ${high}`;
     throw badOption(why, `Give --port, --http and --peer that are at least ${count} apart.`);
   }
-  const dataCenters = dcs?.split(',') ?? [];
-  if (dataCenters.length > count) {
-    const why = `--dcs names ${dataCenters.length} data centers for ${count} nodes`;
-    throw badOption(why, 'Give at least as many --nodes, so that each of them has one.');
-  }
+  const dataCenterOf = assignDataCenters(dcs, count);
   const room = Math.min(middle - low, high - middle, PORT_MAX - high + 1);
   const nodeNumbered = (number: number): DevNode => {
     const i = number - 1;
@@ -87,7 +84,7 @@ export function devLayout(options: DevLayoutOptions): DevLayout {
     }
     return {
       name: `n${number}`,
-      dataCenter: dataCenters[Math.floor((i * dataCenters.length) / count) % dataCenters.length],
+      dataCenter: dataCenterOf(i),
       directory: join(directory, `n${number}`),
       clientAddress: joinAddress(HOST, first + i),
       httpAddress: joinAddress(HOST, http + i),

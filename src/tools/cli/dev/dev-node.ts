@@ -18,6 +18,8 @@ export interface NodeUpdate {
 
 /** The node's view of its cluster, with which it answers an update. */
 export interface NodeObservation {
+  /** The epoch of the node's topology. */
+  readonly epoch: number;
   /** Whether each current member is alive, by its name. */
   readonly liveness: Readonly<Record<string, boolean>>;
   /** Whether a member is joining or slots are migrating. */
@@ -58,11 +60,11 @@ function followParent(): Promise<DevHooks> {
 }
 
 function observe({ cluster, gate, topology }: Node): NodeObservation {
-  const members = cluster.status().members.filter(({ state }) => {
-    return state !== 'gone' && state !== 'lost';
-  });
+  const status = cluster.status();
+  const members = status.members.filter(({ state }) => state !== 'gone' && state !== 'lost');
   const isJoining = members.some(({ state }) => state === 'joining');
   return {
+    epoch: status.epoch,
     liveness: Object.fromEntries(members.map(({ name, isAlive }) => [name, isAlive])),
     isMigrating: isJoining || topology.placement.moving !== undefined,
     isResuming: gate.resumption !== undefined,

@@ -7,7 +7,7 @@ import type { Command } from 'commander';
 import { badOption } from '../../../base/errors.ts';
 import { didYouMean } from '../../config/config-errors.ts';
 import { parseMemory } from '../../config/node-config.ts';
-import { type Column, printOutput, styled, textTable } from '../terminal/output.ts';
+import { type Column, printNote, printOutput, styled, textTable } from '../terminal/output.ts';
 import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
 import { startControlServer } from './control-server.ts';
@@ -21,6 +21,7 @@ import {
   updateAddresses,
   withDeletedNodes,
 } from './dev-data.ts';
+import { formatNodeCounts, parseNodeCounts, sumNodeCounts } from './dev-data-centers.ts';
 import { claimDevDirectory } from './dev-directory.ts';
 import {
   checkPorts,
@@ -28,8 +29,10 @@ import {
   type DevNode,
   devLayout,
   makeDirectories,
+  NODES_MAX,
   numberOfNode,
 } from './dev-layout.ts';
+import { parseDelayMs, readDelayMs } from './dev-request.ts';
 import { addFaultCommands } from './fault-commands.ts';
 import { ForegroundCluster } from './foreground-cluster.ts';
 import { checkSettings, type DevOptions, memoryPerNode } from './node-flags.ts';
@@ -50,7 +53,7 @@ Examples:
   $ kvorum dev --scale 3..6          nodes come and go with the traffic
   $ kvorum dev --port 7101 --data /tmp/another
   $ kvorum dev --fresh               erase the data of the previous run
-  $ kvorum dev --nodes 6 --dcs east,west --data .kvorum/two-places \\
+  $ kvorum dev --dcs east=3,west=3 --delay 40 --data .kvorum/two-places \\
       --config "$(kvorum docs --path two-places.toml)"
 
 Ctrl-C stops all nodes; their data stays in --data for the next time.
@@ -58,13 +61,17 @@ Ctrl-C stops all nodes; their data stays in --data for the next time.
 Faults, from another terminal or on the console's page "Faults":
   $ kvorum dev partition n1,n2 n3    returns when the nodes have noticed
   $ kvorum dev delay n2 50           milliseconds in each direction
+  $ kvorum dev isolate west          a data center can stand in place of a node
   $ kvorum dev heal
+  $ kvorum dev lose west             its nodes end, and their data is erased
+  $ kvorum dev add-node west --count 3
   $ kvorum dev kill n1 --data /tmp/another
 
 Next: kvorum put greeting hello, then kvorum get greeting --url redis://127.0.0.1:7003`;
 
 interface DevFlags extends Omit<DevLayoutOptions, 'nodes'> {
   readonly nodes?: string;
+  readonly delay?: string;
   readonly memory?: string;
   readonly maxmemory?: string;
   readonly maxmemoryPolicy?: string;
@@ -96,7 +103,8 @@ export function defineDev(command: Command): void {
     .option('--http <number>', 'HTTP port of the first node (Redis port + 1000)')
     .option('--peer <number>', 'peer port of the first node (Redis port + 2000)')
     .option('--data <directory>', 'where the nodes keep their data', '.kvorum/dev')
-    .option('--dcs <names>', 'data centers over which the nodes are spread: east,west')
+    .option('--dcs <names>', 'data centers: east=3,west=3, or east,west to divide --nodes')
+    .option('--delay <ms>', 'delay between the data centers in each direction (0)')
     .option('--config <file>', 'TOML file with keyspaces, the same for all nodes')
     .option(
       '--memory <size>',
@@ -123,7 +131,9 @@ async function runDev(flags: DevFlags, { args: [word], commands }: Command): Pro
   }
   const { data, fresh, memory, nodes } = flags;
   const layoutFor = (count: number) => devLayout({ ...flags, nodes: String(count) });
-  const { portFlags } = devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
+  const initialCount = readInitialCount(flags);
+  const { portFlags, nodes: planned } = devLayout({ ...flags, nodes: initialCount });
+  const distanceMs = parseDelayMs(readDelayMs(flags.delay) ?? 0);
   if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
   const access = await readDevAccess(flags.config, process.env);
   runAsDirectoryOwner({
@@ -150,23 +160,26 @@ async function runDev(flags: DevFlags, { args: [word], commands }: Command): Pro
   };
   const existing = fresh ? NONE : await findNodes(data, layoutFor);
   const found = await withDeletedNodes(existing, layoutFor, clusterIdOf);
-  const count = Number(nodes ?? (found.nodes.length || DEFAULT_NODE_COUNT));
+  const count = Number(nodes ?? (found.nodes.length || initialCount));
   const layout = layoutFor(count);
   const first = found.nodes.length === 0 ? { ...NONE, nodes: layout.nodes } : found;
   const all = listAllNodes(first, layout.nodes);
   const options = optionsWith(memory ?? memoryPerNode(all.length));
   const { topology, processes } = await checkSettings(first, options);
   if (!found.haveTopology) await checkClusterId(found.nodes, topology.clusterId);
+  if (distanceMs > 0) checkDistance([...planned, ...all], processes);
   await checkPorts(all);
   const lock = await claimDevDirectory(data, found.nodes);
   makeDirectories(data, first.nodes);
   await updateAddresses(found, layout);
+  if (flags.dcs?.includes('=')) noteOtherLayout(all.slice(0, count), planned);
   const control = await startControlServer(data, {
     listConsoles: () => cluster.children.map(({ node }) => node.httpAddress),
     perform: (request) => (processes > 1 ? refuseFaults() : performRequest(cluster, request)),
   });
   const foreground = new ForegroundCluster(layout, first, {
     ...options,
+    distanceMs,
     isVerbose: flags.verbose === true,
     controlUrl: control.url,
   });
@@ -181,6 +194,35 @@ async function runDev(flags: DevFlags, { args: [word], commands }: Command): Pro
   process.exitCode = await foreground.run(count, { onStarted, onReady });
   control.close();
   lock.release();
+}
+
+/** Returns the number of nodes of a new cluster, as the text of a flag. Throws BAD_OPTION. */
+function readInitialCount({ nodes, dcs }: DevFlags): string {
+  const counts = parseNodeCounts(dcs);
+  if (counts === undefined) return nodes ?? DEFAULT_NODE_COUNT;
+  const sum = sumNodeCounts(counts);
+  if (sum > NODES_MAX) {
+    throw badOption(`--dcs has ${sum} nodes`, `Give at most ${NODES_MAX} nodes in total.`);
+  }
+  if (nodes !== undefined && Number(nodes) !== sum) {
+    throw badOption(`--nodes is "${nodes}", but --dcs has ${sum} nodes`, 'Leave out --nodes.');
+  }
+  return String(sum);
+}
+
+function checkDistance(nodes: readonly DevNode[], processes: number): void {
+  if (processes > 1) refuseFaults();
+  if (nodes.some(({ dataCenter }) => dataCenter !== undefined)) return;
+  const why = '--delay applies between data centers, and this cluster has none';
+  throw badOption(why, 'Add --dcs east=3,west=3, or delay a running node: kvorum dev delay n1 40');
+}
+
+function noteOtherLayout(nodes: readonly DevNode[], planned: readonly DevNode[]): void {
+  const actual = formatNodeCounts(nodes);
+  if (actual === formatNodeCounts(planned)) return;
+  printNote(
+    `The existing cluster has ${actual}. --fresh erases it, and starts the nodes of --dcs.`,
+  );
 }
 
 function refuseFaults(): never {

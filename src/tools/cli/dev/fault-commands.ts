@@ -7,35 +7,38 @@ import { requestJson } from '../../admin/http-request.ts';
 import { NodeError } from '../../admin/node-refusal.ts';
 import { type Column, printOutput, textTable } from '../terminal/output.ts';
 import { notRunningError, readControlUrl } from './control-server.ts';
+import { readDelayMs } from './dev-request.ts';
 
 /** The cluster gives up earlier, and says why. */
 const TIMEOUT_MS = 300_000;
 
 const SUMMARIES = {
   status: 'show the nodes of the running cluster and their faults',
-  'kill <node>': 'end a node with SIGKILL',
-  'restart <node>': 'start a node again with its data',
-  'pause <node>': 'freeze a node with SIGSTOP',
-  'resume <node>': 'let a paused node continue',
-  'isolate <node>': 'cut a node off from the other nodes',
+  'kill <name>': 'end a node or a data center with SIGKILL',
+  'restart <name>': 'start a node or a data center again with its data',
+  'lose <name>': 'end a node or a data center for good, and erase its data',
+  'pause <name>': 'freeze a node or a data center with SIGSTOP',
+  'resume <name>': 'let a paused node or data center continue',
+  'isolate <name>': 'cut a node or a data center off from the other nodes',
   'partition <groups...>': 'split the network into groups: n1,n2 n3',
-  'delay <node> <ms>': 'delay the messages between a node and the other nodes',
-  heal: 'end all partitions and delays',
-  'add-node': 'start another node, and wait until it has its keys',
+  'delay <name> <ms>': 'delay the messages between a node or a data center and the other nodes',
+  heal: 'end all partitions, and all delays except --delay',
+  'add-node [data-center]': 'start another node, and wait until it has its keys',
   flush: 'delete the keys of all keyspaces',
 };
 
 const COLUMNS: readonly Column<DevNodeReport>[] = [
-  { title: 'Node', text: ({ name }) => name },
+  { title: 'Node', text: ({ name, dataCenter }) => [name, dataCenter].join(' ').trimEnd() },
   { title: 'Redis protocol', text: ({ clientAddress }) => clientAddress },
   { title: 'State', text: ({ state }) => state },
   { title: 'Cut off from', text: ({ cutOffFrom }) => cutOffFrom.join(', ') || '–' },
-  { title: 'Delay', text: ({ delayMs }) => (delayMs === 0 ? '–' : `${delayMs} ms`) },
+  { title: 'Delay', text: formatDelays },
 ];
 
 export function addFaultCommands(dev: Command): void {
   for (const [usage, summary] of Object.entries(SUMMARIES)) {
     const command = dev.command(usage).description(summary);
+    if (command.name() === 'add-node') command.option('--count <number>', 'number of nodes (1)');
     command
       .option('--data <directory>', 'the --data of the running kvorum dev')
       .option('--json', 'print JSON')
@@ -63,15 +66,21 @@ async function sendRequest(dev: Command, command: Command): Promise<void> {
   printOutput({ json }, response, ({ nodes }) => textTable(COLUMNS, nodes));
 }
 
-/** The cluster validates the request, so an invalid delay is passed on as text. */
+function formatDelays({ delayMs, dataCenterDelaysMs }: DevNodeReport): string {
+  const own = delayMs === 0 ? [] : [`${delayMs} ms`];
+  const far = Object.entries(dataCenterDelaysMs).map(([name, ms]) => `${ms} ms to ${name}`);
+  return [...own, ...far].join(', ') || '–';
+}
+
+/** The cluster validates the request, so an invalid number is passed on as text. */
 function buildRequest(command: Command): object {
   const action = command.name();
   const { args } = command;
   if (action === 'partition') return { action, groups: args.map((group) => group.split(',')) };
+  if (action === 'add-node') {
+    const { count } = command.opts();
+    return { action, dataCenter: args[0], count: /^\d+$/.test(count) ? Number(count) : count };
+  }
   const [node, delay] = args;
-  return {
-    action,
-    node,
-    ms: delay && /^\d+(ms)?$/.test(delay) ? Number.parseInt(delay, 10) : delay,
-  };
+  return { action, node, ms: readDelayMs(delay) };
 }

@@ -23,6 +23,7 @@ async function open(t: TestContext) {
     open: async (address, receiver) => ({
       address,
       send: (to, frame) => receiver.onFrame(Buffer.from(frame), { address: to, machine: '' }),
+      connect: () => undefined,
       reconnect: () => true,
       close: async () => undefined,
     }),

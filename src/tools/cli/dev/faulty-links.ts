@@ -60,6 +60,7 @@ export class FaultyLinks {
       onLost: (peer, fault) => {
         receiver.onLost(peer, this.#faults[peer] === 'cut' ? undefined : fault);
       },
+      onHangUp: (peer) => receiver.onHangUp?.(peer),
     };
   }
 
@@ -82,6 +83,7 @@ export class FaultyLinks {
         this.#backlogs.set(link, backlog);
         if (backlog.frames.length === 1) this.#sendDueFrames(link);
       },
+      connect: (peer, channel) => endpoint.connect(peer, channel),
       reconnect: (peer, channel, forMs) => {
         if (this.#faults[peer] === 'cut') this.#discard(nameLink(peer, channel));
         return endpoint.reconnect(peer, channel, forMs);

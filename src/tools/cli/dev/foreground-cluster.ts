@@ -5,10 +5,10 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasCode, KvorumError, messageOf } from '../../../base/errors.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
+import { asShellWord } from '../../../cluster/node/conditions/shell-word.ts';
 import type { TopologyReport } from '../../../cluster/node/control/members/member-changes.ts';
 import type { ScaleReport } from '../../../cluster/node/control/scaling/scaler.ts';
 import { queryOf, requestJson } from '../../admin/http-request.ts';
-import { asShellWord } from '../../admin/shell-word.ts';
 import { EXIT, type ExitCode } from '../terminal/exit-code.ts';
 import { printNote, styled } from '../terminal/output.ts';
 import { DevCluster } from './dev-cluster.ts';
@@ -40,6 +40,7 @@ const ABSENT_MEMBER_EVENTS = [
 ];
 
 interface ForegroundOptions extends DevOptions {
+  readonly distanceMs: number;
   readonly isVerbose: boolean;
   readonly controlUrl: string;
 }
@@ -198,8 +199,9 @@ export class ForegroundCluster {
     if (lines.length > 0) printNote('  Its last log lines:');
     for (const line of lines) printNote(`  ${line}`);
     printNote('  fix:  to restart it with its data, run this in another terminal:');
-    if (this.cluster.children.every(({ state }) => state === 'exited')) this.#allEnded.resolve();
-    else {
+    if (this.cluster.children.every(({ state }) => state === 'exited' || state === 'lost')) {
+      this.#allEnded.resolve();
+    } else {
       printNote(`        kvorum dev restart ${name} --data ${asShellWord(this.#directory)}`);
       printNote('        or, to run it in that terminal:');
     }

@@ -90,7 +90,7 @@ export class NodeChild {
     });
     this.ended.then(() => {
       this.hasEnded = true;
-      if (this.#state !== 'killed') this.#state = 'exited';
+      if (this.#state !== 'killed' && this.#state !== 'lost') this.#state = 'exited';
       this.#watchdog?.cancel();
     });
     if (child.stderr === null) return;
@@ -124,8 +124,15 @@ export class NodeChild {
     if (this.hasEnded) return;
     this.#process.kill(signal);
     if (this.#state === 'paused') this.resume();
-    this.#state = 'killed';
+    if (this.#state !== 'lost') this.#state = 'killed';
     await this.ended;
+  }
+
+  /** Kills the process of a node that will never run again. */
+  async lose(): Promise<void> {
+    const killed = this.kill();
+    this.#state = 'lost';
+    await killed;
   }
 
   /** Throws BAD_OPTION unless the node is running or paused. */

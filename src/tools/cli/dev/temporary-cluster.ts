@@ -54,12 +54,13 @@ class TemporaryCluster {
   }
 
   async #start(input: unknown): Promise<DevCluster> {
-    const { count, port: fixedPort, password, configuration } = parseTemporaryOptions(input);
+    const { port: fixedPort, ...parsed } = parseTemporaryOptions(input);
+    const { count, dcs, distanceMs, password, configuration } = parsed;
     const port = fixedPort ?? (await reservePorts(NODES_MAX));
     const data = makeTemporaryDirectory();
     this.#directory = data;
     this.#watchdog = startWatchdog(['rm', '-rf', data]);
-    const layout = devLayout({ nodes: String(count), port: String(port), data });
+    const layout = devLayout({ nodes: String(count), port: String(port), data, dcs });
     if (fixedPort !== undefined) await checkFixedPorts(layout.nodes);
     makeDirectories(data, layout.nodes);
     const config = Object.keys(configuration).length > 0 ? join(data, 'kvorum.toml') : undefined;
@@ -69,6 +70,7 @@ class TemporaryCluster {
     const found = { nodes: layout.nodes, haveTopology: false };
     this.#cluster = new DevCluster(layout, {
       ...options,
+      distanceMs,
       loginEnvironment: { KVORUM_PASSWORD: password },
       inheritedPipe: this.#watchdog.pipe,
     });

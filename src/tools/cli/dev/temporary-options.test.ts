@@ -13,6 +13,14 @@ test('invalid options are explained', () => {
     [3, /is 3, not an object/],
     [{ node: 3 }, /no option "node"/],
     [{ nodes: 17 }, /"nodes" cannot be 17/],
+    [{ dataCenters: ['east'] }, /"dataCenters" is \["east"\], not an object/],
+    [{ dataCenters: {} }, /nodes in "dataCenters" cannot be 0/],
+    [{ dataCenters: { east: 9, west: 9 } }, /nodes in "dataCenters" cannot be 18/],
+    [{ dataCenters: { east: 1, west: 0 } }, /"west" in "dataCenters" cannot be 0/],
+    [{ dataCenters: { 'a=1,b': 1 } }, /cannot be the name of a data center/],
+    [{ dataCenters: { east: 1 }, nodes: 2 }, /"nodes" is 2, but "dataCenters" has 1/],
+    [{ delayMs: 40 }, /"delayMs" applies between data centers/],
+    [{ keyspaces: [{ n: { east: [] } }] }, /"east" in "n" in keyspaces\[0\] cannot be \[\]/],
     [{ port: '6379' }, /"port" cannot be "6379"/],
     [{ port: 65_000 }, /"port" cannot be 65000/],
     [{ password: '' }, /"password" is empty/],
@@ -33,7 +41,10 @@ test('a merge module is relative to the working directory', () => {
 
 test('any JSON gives a configuration file or a BAD_OPTION', () => {
   const any = fc.jsonValue({ maxDepth: 2 });
-  const options = fc.record({ nodes: any, settings: any, keyspaces: any }, { requiredKeys: [] });
+  const options = fc.record(
+    { nodes: any, dataCenters: any, settings: any, keyspaces: any },
+    { requiredKeys: [] },
+  );
   fc.assert(
     fc.property(options, (input) => {
       readOrExpectedError(

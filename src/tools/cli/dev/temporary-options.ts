@@ -4,8 +4,9 @@
 import { resolve } from 'node:path';
 import { badOption } from '../../../base/errors.ts';
 import { REPLICA_OFFSET } from '../../config/sentinel-config.ts';
+import { parseDataCenterName, sumNodeCounts } from './dev-data-centers.ts';
 import { NODES_MAX } from './dev-layout.ts';
-import { quote } from './dev-request.ts';
+import { parseDelayMs, quote } from './dev-request.ts';
 
 const DEFAULT_NODE_COUNT = 3;
 /** The highest port that leaves room for all ports of all nodes. */
@@ -25,6 +26,9 @@ const REFUSED_SETTINGS: readonly (readonly [names: RegExp, fix: string])[] = [
 
 export interface TemporaryOptions {
   readonly count: number;
+  /** The data centers, as for `kvorum dev --dcs`. */
+  readonly dcs: string | undefined;
+  readonly distanceMs: number;
   readonly port: number | undefined;
   readonly password: string | undefined;
   readonly configuration: Readonly<Record<string, unknown>>;
@@ -34,7 +38,9 @@ export interface TemporaryOptions {
 export function parseTemporaryOptions(input: unknown): TemporaryOptions {
   const options = parseObject(input, 'the argument of startCluster()', '{ nodes: 3 }');
   const {
-    nodes = DEFAULT_NODE_COUNT,
+    nodes,
+    dataCenters,
+    delayMs = 0,
     keyspaces = [],
     settings = {},
     password,
@@ -43,12 +49,15 @@ export function parseTemporaryOptions(input: unknown): TemporaryOptions {
   } = options;
   const unknown = Object.keys(rest).find((name) => name !== 'program');
   if (unknown !== undefined) {
-    const fix = 'The options are nodes, port, keyspaces, settings and password.';
+    const fix =
+      'The options are nodes, dataCenters, delayMs, port, keyspaces, settings and password.';
     throw badOption(`startCluster() has no option ${quote(unknown)}`, fix);
   }
-  if (typeof nodes !== 'number' || !Number.isInteger(nodes) || nodes < 1 || nodes > NODES_MAX) {
-    const fix = `Give a whole number from 1 to ${NODES_MAX}.`;
-    throw badOption(`"nodes" cannot be ${quote(nodes)}`, fix);
+  const layout = parseLayout(nodes, dataCenters);
+  const distanceMs = parseDelayMs(delayMs);
+  if (distanceMs > 0 && layout.dcs === undefined) {
+    const why = '"delayMs" applies between data centers, and this cluster has none';
+    throw badOption(why, 'Add dataCenters: { east: 3, west: 3 }, or delay a node with delay().');
   }
   if (password !== undefined && (typeof password !== 'string' || !/^[^\0]+$/.test(password))) {
     throw badOption('"password" is empty or not text', 'Give a string, or leave it out.');
@@ -56,7 +65,36 @@ export function parseTemporaryOptions(input: unknown): TemporaryOptions {
   const configuration = { ...parseSettings(settings) };
   const tables = parseKeyspaces(keyspaces);
   if (tables.length > 0) configuration.keyspaces = tables;
-  return { count: nodes, port: parsePort(port), password, configuration };
+  return { ...layout, distanceMs, port: parsePort(port), password, configuration };
+}
+
+function parseLayout(
+  nodes: unknown,
+  dataCenters: unknown,
+): Pick<TemporaryOptions, 'count' | 'dcs'> {
+  if (dataCenters === undefined) {
+    const count = nodes === undefined ? DEFAULT_NODE_COUNT : parseCount(nodes, '"nodes"');
+    return { count, dcs: undefined };
+  }
+  const table = parseObject(dataCenters, '"dataCenters"', '{ east: 3, west: 3 }');
+  const counts = new Map<string, number>();
+  for (const [name, count] of Object.entries(table)) {
+    counts.set(parseDataCenterName(name), parseCount(count, `${quote(name)} in "dataCenters"`));
+  }
+  const count = parseCount(sumNodeCounts(counts), 'the number of nodes in "dataCenters"');
+  if (nodes !== undefined && nodes !== count) {
+    const why = `"nodes" is ${quote(nodes)}, but "dataCenters" has ${count} nodes`;
+    throw badOption(why, 'Leave out "nodes".');
+  }
+  return { count, dcs: [...counts].map((entry) => entry.join('=')).join(',') };
+}
+
+function parseCount(count: unknown, what: string): number {
+  if (typeof count === 'number' && Number.isInteger(count) && count >= 1 && count <= NODES_MAX) {
+    return count;
+  }
+  const fix = `Give a whole number from 1 to ${NODES_MAX}.`;
+  throw badOption(`${what} cannot be ${quote(count)}`, fix);
 }
 
 function parsePort(port: unknown): number | undefined {
@@ -84,7 +122,12 @@ function parseKeyspaces(input: unknown): Record<string, unknown>[] {
     throw badOption('"keyspaces" is not an array', `Write, for example, [${example}].`);
   }
   return input.map((each, index) => {
-    const keyspace = parseTable(each, `keyspaces[${index}]`, example);
+    const what = `keyspaces[${index}]`;
+    const { n, ...others } = parseObject(each, what, example);
+    const keyspace = parseTable(others, what, example);
+    const copiesExample = '{ east: 3, west: 3 }';
+    if (typeof n === 'object') keyspace.n = parseTable(n, `"n" in ${what}`, copiesExample);
+    else if (n !== undefined) keyspace.n = n;
     const { merge } = keyspace;
     // In the file, the path of a module would be relative to the temporary directory.
     const isModule = typeof merge === 'string' && /[./]/.test(merge);

@@ -8,7 +8,10 @@ import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { errnoOf } from '../../../base/host/disk/node-disk-file.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
 import { readCursorFile } from '../../admin/entries/cursor-file.ts';
-import type { FeedHeader } from '../../admin/entries/feed-lines.ts';
+import { describeOmissions, type FeedHeader } from '../../admin/entries/feed-lines.ts';
+import { toJsonBytes } from '../../admin/entries/json-entries.ts';
+import { describeUnlistedIndexes } from '../../admin/entries/omitted-indexes.ts';
+import { listIndexes, mayReadAllKeys } from '../../admin/export/export-omissions.ts';
 import { exportFeed } from '../../admin/export/feed-export.ts';
 import { FeedOutput } from '../../admin/export/feed-output.ts';
 import { ProxiedCluster } from '../../admin/export/proxied-cluster.ts';
@@ -103,9 +106,11 @@ async function follow(file: string | undefined, flags: FollowFlags): Promise<voi
       awaitsCutover: await hasFence(cluster),
       prefix: flags.prefix,
       keysOnly: flags.keysOnly,
+      ...(await findOmissions(cluster)),
       savedBy: flags.cursor ? 'export' : flags.resumeFrom ? 'reader' : undefined,
       cursor: options.cursor,
     };
+    for (const note of describeOmissions(header)) printNote(`warning: ${note}`);
     isRemovable = cursorFile === undefined;
     const onRetry = ({ message }: Error) => printNote(`warning: ${message}; trying again`);
     const parts = readFeed(cluster, consumer, { ...options, onRetry, signal });
@@ -181,15 +186,29 @@ async function describeSource(cluster: Cluster | ProxiedCluster, flags: FollowFl
   const { keyspace } = cluster.options;
   const uuid = await cluster.send({ key: undefined, words: ['KV.CLUSTER'], isRead: true });
   const all = await requestKeyspaces(cluster).catch((error) => {
-    if (hasCode(error, 'NOT_PERMITTED')) return [];
+    if (hasCode(error, 'NOT_PERMITTED')) return undefined;
     throw error;
   });
-  const own = all.find(({ name, number }) => keyspace === name || keyspace === String(number));
-  const others = all.filter((each) => each !== own && each.keys > 0).map(({ name }) => name);
-  if (flags.keyspace === undefined && keyspace === '0' && others.length > 0) {
-    printNote(`warning: only keyspace 0 is followed. Run an export with --keyspace for: ${others}`);
+  const own = all?.find(({ name, number }) => keyspace === name || keyspace === String(number));
+  const others = all?.filter((each) => each !== own && each.keys > 0).map(({ name }) => name);
+  if (flags.keyspace === undefined && keyspace === '0' && others?.length !== 0) {
+    const rest = others ?? 'any other keyspace';
+    printNote(`warning: only keyspace 0 is followed. Run an export with --keyspace for: ${rest}`);
   }
   return { cluster: String(uuid), keyspace: own?.name ?? keyspace, database: own?.number };
+}
+
+async function findOmissions(
+  cluster: Cluster | ProxiedCluster,
+): Promise<Pick<FeedHeader, 'isConfined' | 'indexes'>> {
+  const { keyspace } = cluster.options;
+  const isConfined = (await mayReadAllKeys(cluster, keyspace)) ? undefined : true;
+  const names = await listIndexes(cluster);
+  if (names instanceof KvorumError) {
+    printNote(`warning: ${describeUnlistedIndexes(`Keyspace ${keyspace}`, names.message)}`);
+    return { isConfined };
+  }
+  return { isConfined, indexes: names.length > 0 ? names.map(toJsonBytes) : undefined };
 }
 
 /** Returns undefined if the user may not read the fence of an import. */

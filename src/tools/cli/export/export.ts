@@ -4,6 +4,7 @@
 import type { Command } from 'commander';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
 import { repeatIfSnapshotLost } from '../../admin/backup/cluster-snapshot.ts';
+import { toJsonBytes } from '../../admin/entries/json-entries.ts';
 import { ExportOutput } from '../../admin/export/export-output.ts';
 import { type ExportReport, ExportRun } from '../../admin/export/export-run.ts';
 import { resolveRedisUrl } from '../../admin/http-request.ts';
@@ -29,7 +30,7 @@ Examples:
 An export is a snapshot: the keys as they were at one moment. That needs a user with @admin.
 Each line is a key, or a piece of a large collection: docs/guides/migration.md describes it.
 Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
-An export has keys only. kvorum backup also keeps users, functions and keyspace definitions.
+An export has keys only. kvorum backup also keeps users, functions, indexes and keyspaces.
 --follow takes no snapshot, and may skip versions of a key: docs/guides/change-feed.md.
 KVORUM_URL is the default for --url.`;
 
@@ -68,7 +69,7 @@ export function defineExport(command: Command): void {
           return await exportTo(output, flags, progress);
         };
         const running = output.isRepeatable ? repeatIfSnapshotLost(attempt) : attempt(false);
-        const { keys, notes, snapshotAt } = await running;
+        const { keys, notes, omittedIndexes, snapshotAt } = await running;
         const { seconds } = progress;
         for (const note of notes) printNote(note);
         // An import rejects an empty file, because a failed copy leaves such a file.
@@ -76,7 +77,7 @@ export function defineExport(command: Command): void {
         await output.end();
         await withOutputFiles(paths, () => output.publish());
         if (flags.json && file !== undefined && file !== '-')
-          printJson({ file, keys, seconds, snapshotAt });
+          printJson({ file, keys, seconds, snapshotAt, omittedIndexes: toJson(omittedIndexes) });
         else printNote(`${formatKeyCount(keys)} in ${formatSeconds(seconds)}`);
       } catch (error) {
         await output.discard();
@@ -86,6 +87,14 @@ export function defineExport(command: Command): void {
       }
     });
   addFollowOptions(command);
+}
+
+/** Returns undefined if there is no index. */
+function toJson(indexes: ExportReport['omittedIndexes']) {
+  if (indexes.size === 0) return undefined;
+  return Object.fromEntries(
+    Array.from(indexes, ([keyspace, names]) => [keyspace, names.map(toJsonBytes)]),
+  );
 }
 
 async function exportTo(

@@ -40,6 +40,7 @@ export async function runFeedImport(from: string, flags: FeedImportFlags): Promi
       isMirror,
       allowsLoss: flags.skipUnsupported === true,
       onLeftOut,
+      onNote: (text) => printNote(`warning: ${text}`),
     });
   } finally {
     await server.close();

@@ -48,9 +48,13 @@ Keeping a Redis server or a second cluster up to date:
       kvorum import --follow --cursor back.cursor --mirror --url redis://10.0.0.5:6379
 
 By default, existing keys are not changed, so an import can be stopped and repeated.
+Each run writes all keys that the target lacks, also those that clients have deleted.
 Exit code 0 means that everything arrived, and ${EXIT.partial} that the output names what did not.
 Databases of Redis become the keyspaces with their numbers: kvorum keyspace list.
 KVORUM_URL is the default for --url.`;
+
+const ADVICE_ON_REPEATING =
+  'Repeat the command to continue. That also brings back the keys that clients delete until then.';
 
 interface ImportFlags extends FollowFlags, SourceFlags {
   readonly overwrite?: boolean;
@@ -217,9 +221,7 @@ async function write(job: Job): Promise<void> {
   const ignoreSignals = onStopSignals({
     onStop(signal) {
       progress.end();
-      printNote(
-        `Stopped after ${formatInteger(report.done)} keys. Repeat the command to continue.`,
-      );
+      printNote(`Stopped after ${formatInteger(report.done)} keys. ${ADVICE_ON_REPEATING}`);
       exitBySignal(signal);
     },
     onSecond: exitBySignal,
@@ -262,7 +264,7 @@ async function writeKeys(job: Job, report: ImportReport, progress: Progress) {
   } catch (error) {
     progress.end();
     const done = `${formatInteger(report.done)} of ${formatInteger(total)} keys are done`;
-    printNote(`${done}. Repeat the command to continue.`);
+    printNote(`${done}. ${ADVICE_ON_REPEATING}`);
     throw error;
   } finally {
     progress.end();

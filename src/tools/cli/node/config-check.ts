@@ -8,6 +8,7 @@ import { openSecurity } from '../../../base/host/network/security.ts';
 import { readCredentials } from '../../../base/host/network/tls-files.ts';
 import { nodeClock } from '../../../base/host/node-clock.ts';
 import { silentLog } from '../../../base/host/node-log.ts';
+import { listLayoutWarnings } from '../../../cluster/node/data-centers/layout-warnings.ts';
 import { PlacedTopology } from '../../../cluster/topology/placed-topology.ts';
 import {
   mergesOf,
@@ -73,12 +74,16 @@ export function defineConfig(command: Command): void {
       const configs = nodeConfigs(configuration);
       const processes = configs.flatMap(listProcesses) as [NodeConfig, ...NodeConfig[]];
       const nodes = processes.map(plannedNode);
-      const { clusterId, keyspaces } = new PlacedTopology(configs[0].topology);
+      const [{ isListed, join, topology }] = configs;
+      // A joining node does not know the members on which its keyspaces will be placed.
+      const placed = join.length > 0 && !isListed ? undefined : new PlacedTopology(topology);
+      const { clusterId, keyspaces } = placed ?? topology;
       const settings = [...configuration.settings].map(([name, { value, from }]) => {
         return { name, value, from: from.replace(`${name} in `, '') };
       });
-      const merges = await checkMergeFunctionsAlone(mergesOf(configs[0].topology));
+      const merges = await checkMergeFunctionsAlone(mergesOf(topology));
       await checkFiles(processes);
+      for (const warning of placed ? listLayoutWarnings(placed) : []) printNote(`note: ${warning}`);
       if (flags.json) return printJson({ file, clusterId, nodes, keyspaces, settings, merges });
       const valid = `${file === undefined ? 'The' : `${file}: the`} configuration is valid`;
       const verdict = [...merges.map(formatCheckResult), valid];

@@ -159,7 +159,8 @@ export class SupervisorLink implements MachineView {
     const { node, stage } = this.#running ?? {};
     if (number === 1 || node === undefined || stage !== 'serving') return;
     const membershipOf = (name: string) => {
-      return node.topology.members.find((member) => member.name === name)?.membership ?? 'in';
+      const { membership = 'in' } = node.topology.members.find((each) => each.name === name) ?? {};
+      return membership === 'standby' ? 'in' : membership;
     };
     const own = membershipOf(this.#name);
     this.#hasLeft = own === 'gone';

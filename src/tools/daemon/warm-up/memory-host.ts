@@ -142,6 +142,7 @@ export function memoryNetwork(): Network {
       return {
         address,
         send: (to, frame) => void setImmediate(deliver, to, Buffer.from(frame)),
+        connect: () => undefined,
         reconnect: () => false,
         close: async () => void receivers.delete(address),
       };

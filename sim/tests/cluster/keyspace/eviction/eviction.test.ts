@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { KEYSPACES } from '../../../../cluster/cluster.ts';
+import { loseRequests } from '../../../../cluster/led-group.ts';
 import {
   CacheScenario,
   KEY_BYTES,
@@ -43,6 +44,39 @@ test('CONFIG SET replaces a change that its node has missed, even with a later t
     deepEqual(await story.send(name, 'CONFIG', 'GET', 'maxmemory'), ['maxmemory', '2000']);
   }
 });
+
+const ABSENCES: Record<string, (story: CacheScenario) => () => void> = {
+  paused: ({ world }) => {
+    world.node('n3').pause();
+    return () => world.node('n3').resume();
+  },
+  'cut off': ({ world }) => {
+    world.network.isolate('n3');
+    return () => world.network.rejoin('n3');
+  },
+  'sent only copies': ({ world }) => {
+    loseRequests(world, ({ kind }, from, to) => {
+      return [from, to].includes('n3') && ['exchange-usage', 'ask-server'].includes(kind);
+    });
+    return () => undefined;
+  },
+};
+
+for (const [absence, begin] of Object.entries(ABSENCES)) {
+  test(`a node that was ${absence} evicts nothing under an outdated limit`, async () => {
+    const story = await CacheScenario.begin();
+    await story.configure('n1', 'maxmemory', 30 * KEY_BYTES, 'maxmemory-policy', 'allkeys-lru');
+    await story.world.runFor(2_000);
+    const end = begin(story);
+    await story.world.runFor(5_300);
+    await story.configure('n1', 'maxmemory', 1_000 * KEY_BYTES);
+    const keys = keysNamed('k', 300);
+    await story.write('n1', keys);
+    end();
+    await story.world.runFor(3_000);
+    deepEqual(await story.existingKeys(keys), keys);
+  });
+}
 
 test('noeviction rejects new data until keys are deleted, expire or are flushed', async () => {
   const story = await CacheScenario.begin();

@@ -1,7 +1,8 @@
 // Tests the restore of a type that an earlier release cannot read.
 
-import { equal, rejects } from 'node:assert/strict';
+import { equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { COLLECTION_TYPES, type CollectionType } from '../../../../../src/base/data-types.ts';
 import { withCollections } from '../../../../../src/cluster/keyspace/slot-reads/collection-parts.ts';
 import { ClusterMap } from '../../../../../src/cluster/node/cluster-map.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
@@ -39,3 +40,16 @@ for (const length of [10, 10_000]) {
     equal(await scenario.send('n3', 'JSON.GET', 'key'), text);
   });
 }
+
+test('TYPE of a key of an unknown type is an error, and its node goes on', async (t) => {
+  const scenario = await PageScenario.begin(4);
+  await scenario.send('n1', 'JSON.SET', 'key', '$', '{}');
+  await scenario.world.runFor(200);
+  const types = COLLECTION_TYPES as CollectionType[];
+  const forgotten = types.splice(types.indexOf('json'));
+  t.after(() => types.push(...forgotten));
+  for (const name of scenario.cluster.names) {
+    match(JSON.stringify(await scenario.send(name, 'TYPE', 'key')), /unknown type 5/);
+    equal(await scenario.send(name, 'EXISTS', 'key'), 1);
+  }
+});

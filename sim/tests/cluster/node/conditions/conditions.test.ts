@@ -51,7 +51,8 @@ test('no node gives up its clients if all disks are unusable', async () => {
   const { listOn, listYielding, node } = await beginWith('read-only disk', 'n1', 'n2', 'n3');
   deepEqual(listYielding(), []);
   equal(listOn('n1')[0], 'requests-refused n1');
-  deepEqual(node('n1').served(), { reads: 'all', writes: 'none', hasQuorum: true });
+  const extents = { reads: 'all', writes: 'none' };
+  deepEqual(node('n1').served(), { ...extents, majority: extents, hasQuorum: true });
 });
 
 test('no node gives up its clients to a machine that is still starting', async () => {
@@ -93,7 +94,8 @@ test('the broken links of one node are one condition, and that node serves nothi
   const { listOn, node, whyNot } = await beginWith('small MTU of a node', 'n3');
   deepEqual(listOn('n1'), ['broken-link n3']);
   deepEqual(listOn('n3'), ['requests-refused n3', 'minority n3', 'broken-link n3']);
-  deepEqual(node('n3').served(), { reads: 'none', writes: 'none', hasQuorum: false });
+  const extents = { reads: 'none', writes: 'none' };
+  deepEqual(node('n3').served(), { ...extents, majority: extents, hasQuorum: false });
   match((await whyNot('n2', 'n1')) ?? '', /n3 cannot exchange data with n1/);
   equal(await whyNot('n3', 'n1'), undefined);
 });

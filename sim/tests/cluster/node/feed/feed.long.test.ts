@@ -1,8 +1,9 @@
 // What a cursor of the change feed survives, how long it does, and a run under random faults.
 
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { START_GRACE_MS } from '../../../../../src/cluster/node/feed/consumers.ts';
+import { KeyEvents } from '../../../../../src/cluster/node/feed/key-events.ts';
 import { RELEASE_DELAY_MS } from '../../../../../src/cluster/node/feed/retention.ts';
 import { withChangedMember, withNextEpoch } from '../../../../../src/cluster/topology/steps.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
@@ -13,13 +14,30 @@ import { membersFrom } from '../../../../scenarios/test-page-scenario.ts';
 
 const ONE_REPLICA = { keyspaces: [{ ...DEFAULT_KEYSPACE, n: 1, r: 1, w: 1 }] };
 
-for (const seed of seedsFrom(1, 1)) {
+// A flush would hide a missing delete, and the workload of seed 5 flushes no database.
+for (const seed of new Set([...seedsFrom(1, 1), 5])) {
   test(`a copy from the feed equals its keyspace after faults, seed ${seed}`, async () => {
     const { findings, reads, readsFailed } = await runFeed(seed, { nodes: 3 });
     deepEqual(findings, [], `replay: npm run sim -- --feed --nodes 3 --seed ${seed}`);
     ok(reads > readsFailed, 'no page has succeeded during the faults');
   });
 }
+
+test('canary: a consumer that has caught up without an acknowledged key is caught', async (t) => {
+  const { of } = KeyEvents.prototype;
+  t.mock.method(
+    KeyEvents.prototype,
+    'of',
+    async function* (this: KeyEvents, ...args: Parameters<typeof of>) {
+      for await (const event of of.apply(this, args)) {
+        if (event.kind !== 'key' || !event.key.includes('permanent')) yield event;
+      }
+    },
+  );
+  // With this seed, the workload flushes no database.
+  const { findings } = await runFeed(5, { nodes: 3 });
+  match(findings.join('\n'), /feed is behind: .* without permanent/);
+});
 
 test('a delete outlasts its purge, compactions and a restart', async () => {
   const { scenario, world, consumer, read, deleteAndPurge } = await beginFeed(1, {

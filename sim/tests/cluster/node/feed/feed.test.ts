@@ -37,6 +37,24 @@ test('the feed shows writes, deletes, expiries, evictions, swaps and flushes', a
   deepEqual(consumer.resets, ['start', 'swap', 'flush']);
 });
 
+test('a value at which the reader will fail is the first key of its page', async () => {
+  const isRefused = (key: Buffer) => key.includes('refused');
+  const { scenario, world, consumer } = await beginFeed(3, {}, { isRefused });
+  // Keys of one slot come in their order. The large document has pages.
+  await scenario.sendAll('n1', [
+    ['MSET', '{a}1', 1, '{a}3', 3, '{a}5', 5],
+    ['JSON.SET', '{a}2 refused', '$', 2],
+    ['JSON.SET', '{a}4 refused', '$', JSON.stringify('4'.repeat(100_000))],
+  ]);
+  const pages: unknown[][] = [];
+  for (let count = 0; count < 3; count++) {
+    const known = consumer.lines.length;
+    await world.settle(consumer.readPage('n2'));
+    pages.push(consumer.lines.slice(known).map((line) => 'key' in line && line.key));
+  }
+  deepEqual(pages, [['{a}1'], ['{a}2 refused', '{a}3'], ['{a}4 refused', '{a}5']]);
+});
+
 test('a state that one replica had is not taken back when that replica fails', async () => {
   const { scenario, world, expectCopy } = await beginFeed(3, ONE_COPY_SUFFICES);
   await scenario.send('n1', 'SET', 'kept', 'second');

@@ -77,9 +77,11 @@ test('nodes move one after the other to the addresses of a new list', async () =
 test('nodes restart one after the other with one new list, and each serves at once', async () => {
   const s = await AddressScenario.begin();
   const uuid = s.uuidOf('a');
+  s.addAliases('a b c', 'x y z');
+  s.addAliases('a b c', 'p q r');
   for (const [from, to] of ['ax', 'by', 'cz', 'xp', 'yq', 'zr'] as const) {
     const machine = to as string;
-    s.rename(from as string, machine);
+    s.moveVolume(from as string, machine);
     await s.start(machine, 'xyz'.includes(machine) ? 'x y z' : 'p q r');
     await s.waitUntilServing(machine, 5_000);
     await s.write(machine, `from ${machine}`);
@@ -90,10 +92,34 @@ test('nodes restart one after the other with one new list, and each serves at on
 
 test('a node restarts with a seed that gets its new address only later', async () => {
   const s = await AddressScenario.begin();
-  s.rename('b', 'y');
+  s.addAliases('a b', 'x y');
+  s.moveVolume('b', 'y');
   const contacts = { listed: [], seeds: ['x:7000' as Address] };
   await s.startAs('y', memberOn('n2', 'y'), { contacts });
   await s.expectNoSuspicion('a y c');
+});
+
+test('a volume moves to a new host, and lists members that have moved meanwhile', async () => {
+  const s = await AddressScenario.begin();
+  s.moveVolume('c', 'z');
+  s.moveVolume('a', 'x');
+  await s.start('x', 'x b c');
+  await s.waitUntilServing('x');
+  s.moveVolume('b', 'y');
+  await s.start('y', 'x y c');
+  await s.waitUntilServing('y');
+  await s.start('z', 'x y z');
+  await s.expectNoSuspicion('x y z');
+});
+
+test('a node is admitted when the names in its new list begin to resolve', async () => {
+  const s = await AddressScenario.begin();
+  s.moveVolume('c', 'z');
+  await s.start('z', 'x y z');
+  await s.world.runFor(10_000);
+  ok(s.node('z').foreignClusters.isSuspended);
+  s.addAliases('a b c', 'x y z');
+  await s.expectCluster('a b z');
 });
 
 test('a restored disk and an empty disk start at new addresses', async () => {

@@ -57,6 +57,28 @@ test('copies with a new list do not replace an original that is down', async () 
   await s.expectCluster('a b c');
 });
 
+const CONFIGURATIONS_OF_OTHER_SYSTEMS = {
+  'a list of other hosts': { listed: [memberOn('n1', 'x'), memberOn('n2', 'y')], seeds: [] },
+  'a list of other names': { listed: [memberOn('t1', 'x'), memberOn('t2', 'y')], seeds: [] },
+  'a list of only itself': { listed: [], seeds: [] },
+  'a seed on another host': { listed: [], seeds: ['x:7000' as Address] },
+};
+
+for (const [name, contacts] of Object.entries(CONFIGURATIONS_OF_OTHER_SYSTEMS)) {
+  test(`a volume snapshot with ${name} does not replace its stopped original`, async () => {
+    const s = await AddressScenario.begin();
+    s.moveVolume('c', 'z');
+    await s.startAs('z', memberOn('n3', 'z'), { contacts });
+    await s.world.runFor(25_000);
+    await s.flush('z');
+    match(s.warningsOf('z'), /n3 serves no clients, because it has a new address/);
+    match(s.warningsOf('a'), /n3 was started at z:9000/);
+    await s.start('c', 'a b c');
+    await s.expectCluster('a b c');
+    match(s.refusals.get('z') ?? '', /its original runs at c:9000/);
+  });
+}
+
 test('an outdated copy waits for an original that restarts', async () => {
   const s = await AddressScenario.begin();
   s.copy('a', 'x');

@@ -3,7 +3,7 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../../../../../src/base/errors.ts';
-import { OWN_RELEASE } from '../../../../../src/base/release.ts';
+import { SEARCH_RELEASE } from '../../../../../src/base/release.ts';
 import { withoutKeyspace } from '../../../../../src/cluster/topology/keyspace-steps.ts';
 import { findKeyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import type { ReplyError } from '../../../../cluster/redis-client.ts';
@@ -150,8 +150,8 @@ test('a node that is cut off denies no index that it may have missed', async () 
   deepEqual(keysOf(await scenario.sendAll('n3', [queryOf('*', 'second')])), ['doc:1', 'doc:2']);
 });
 
-test('beside the previous release, FT.CREATE says what is missing', async () => {
-  const scenario = await PageScenario.begin(3, { release: OWN_RELEASE - 1 });
+test('beside a release without indexes, FT.CREATE says what is missing', async () => {
+  const scenario = await PageScenario.begin(3, { release: SEARCH_RELEASE - 1 });
   match(await scenario.errorOf('n1', ...CREATE), /0\.6\.0 on all nodes.*\[NOT_UPGRADED\]$/);
   const write = ['HSET', 'doc:3', 'color', 'red'];
   const reply = await scenario.sendAll('n1', [['MULTI'], write, CREATE, ['EXEC']]);

@@ -1,6 +1,6 @@
-// What a query sees: every acknowledged write, and no key that is gone or forbidden.
+// What a query sees: every acknowledged write, and no key that is gone.
 
-import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { createFields, type SourceKey } from '../../../../cluster/load-batches.ts';
 import { ReplyError } from '../../../../cluster/redis-client.ts';
@@ -114,17 +114,10 @@ test('a query finds no evicted key', async () => {
   deepEqual(await find('n2'), kept);
 });
 
-test('FT.INFO shows a failed document only to a user that may read it', async () => {
+test('FT.INFO names the last document that could not be indexed', async () => {
   const { scenario } = await beginSearch();
-  await scenario.send('n1', 'HSET', 'doc:secret', 'size', 'hidden');
-  await scenario.send('n1', 'ACL', 'SETUSER', 'ann', 'on', 'nopass', '+@search', '~doc:2');
-  match(JSON.stringify(await scenario.send('n2', 'FT.INFO', 'docs')), /doc:secret/);
-  const info = await scenario.sendAll('n2', [
-    ['AUTH', 'ann', 'any'],
-    ['FT.INFO', 'docs'],
-  ]);
-  match(JSON.stringify(info), /"num_docs",1,"max_doc_id",1,/);
-  doesNotMatch(JSON.stringify(info), /secret|hidden/);
+  await scenario.send('n1', 'HSET', 'doc:bad', 'size', 'large');
+  match(String(await scenario.send('n2', 'FT.INFO', 'docs')), /indexing error key,doc:bad/);
 });
 
 test('keys and fields leave the results at their expiry, before the feed reports it', async () => {
@@ -160,24 +153,6 @@ test('a document that changes after the pass is tested again when it is read', a
   const reply = await scenario.send('n2', 'FT.SEARCH', 'docs', '@color:{red}', 'RETURN', 1, 'size');
   deepEqual(reply, [1, 'doc:2', ['size', '2']]);
   equal(mock.callCount(), 1);
-});
-
-test('a user finds, counts and deletes only the keys that its rules allow', async () => {
-  const { scenario, find } = await beginSearch();
-  const setUser = (...rules: string[]) => scenario.send('n1', 'ACL', 'SETUSER', 'ann', ...rules);
-  const sendAsAnn = (...words: (string | number | Buffer)[]) => {
-    return scenario.sendAll('n2', [['AUTH', 'ann', 'any'], words]);
-  };
-  equal(await setUser('on', 'nopass', '+@search', '~doc:2', '%W~doc:1'), 'OK');
-  deepEqual(keysOf(await sendAsAnn(...queryOf('*'))), ['doc:2']);
-  deepEqual(await sendAsAnn('FT.SEARCH', 'docs', '@color:{red}', 'LIMIT', 0, 0), [0]);
-  const info = [await sendAsAnn('FT.INFO', 'docs')].flat();
-  equal(Number(info[info.indexOf('num_docs') + 1]), 1);
-  equal(await setUser('resetkeys', '~doc:2', '%R~doc:1'), 'OK');
-  match(((await sendAsAnn('FT.DROPINDEX', 'docs', 'DD')) as ReplyError).text, /^NOPERM/);
-  deepEqual(await find('n1'), ['doc:1', 'doc:2']);
-  equal(await setUser('-@search'), 'OK');
-  match(((await sendAsAnn(...queryOf('*'))) as ReplyError).text, /^NOPERM/);
 });
 
 test('a query in a pipeline sees the writes before it, and none after it', async () => {

@@ -26,6 +26,13 @@ for (const seed of seedsFrom(1, 1)) {
   });
 }
 
+for (const seed of seedsFrom(1, 1)) {
+  test(`queries see the transactions whose commits are interrupted, seed ${seed}`, async () => {
+    const { findings } = await runSearch(seed, { isSpread: true });
+    deepEqual(findings, [], `replay: npm run sim -- --search --spread --seed ${seed}`);
+  });
+}
+
 /** Returns the findings of a short run without faults, in which the feed has a defect. */
 async function runWithDefect(t: TestContext, damage: (step: Step) => Step): Promise<string> {
   const { step } = ChangeFeed.prototype;

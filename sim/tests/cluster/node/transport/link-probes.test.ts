@@ -111,6 +111,7 @@ test('a connection with a long transfer is neither stalled nor replaced', async 
           if (transfer.isRunning && channel === 'data') transfer.queued.push(send);
           else send();
         },
+        connect: (...which) => endpoint.connect(...which),
         reconnect: (peer, channel, forMs) => {
           if (channel === 'data') transfer.replacements += 1;
           return endpoint.reconnect(peer, channel, forMs);

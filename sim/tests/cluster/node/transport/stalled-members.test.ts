@@ -82,7 +82,8 @@ test('a node whose links are all stalled holds up no command elsewhere', async (
   ok(cache.isClosed || cache.pushes.length > 0, 'the cache on n3 is dropped');
 
   const cutOff = s.cluster.node('n3') as Node;
-  deepEqual(cutOff.served(), { reads: 'none', writes: 'none', hasQuorum: false });
+  const extents = { reads: 'none', writes: 'none' };
+  deepEqual(cutOff.served(), { ...extents, majority: extents, hasQuorum: false });
   for (const command of ['SET small 1', 'GET page', 'HSET hash field 2']) {
     const fromMs = s.world.nowMs;
     const reply = await s.send('n3', ...command.split(' '));

@@ -11,6 +11,7 @@ import {
   FILLING,
   SWITCHING,
 } from '../../../../../src/cluster/topology/topology.ts';
+import type { Admission } from '../../../../../src/dynamo/admission/admission.ts';
 import { encodeContext } from '../../../../../src/dynamo/causality/context.ts';
 import {
   DEFAULT_KEYSPACE,
@@ -18,7 +19,6 @@ import {
   PRESETS,
 } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import type { WriteRequest } from '../../../../../src/dynamo/protocol/request.ts';
-import type { Admission } from '../../../../../src/dynamo/replication/load/admission.ts';
 import { KEYSPACES, LATEST, SimCluster } from '../../../../cluster/cluster.ts';
 import { PlainPipeline } from '../../../../workloads/plain-pipeline.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';

@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
+import type { Admission } from '../../../../../src/dynamo/admission/admission.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { CoordinatedWrites } from '../../../../../src/dynamo/replication/coordinator/coordinated-writes.ts';
-import type { Admission } from '../../../../../src/dynamo/replication/load/admission.ts';
 import { AntiEntropy } from '../../../../../src/dynamo/replication/repair/anti-entropy.ts';
 import { HintDelivery } from '../../../../../src/dynamo/replication/repair/hint-delivery.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../../../../cluster/cluster.ts';

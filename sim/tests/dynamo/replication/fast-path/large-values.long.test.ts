@@ -4,10 +4,11 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import { LeaderClocks } from '../../../../../src/dynamo/protocol/leader-clocks.ts';
+import { TRANSIT_GRACE_MS } from '../../../../../src/dynamo/protocol/peers.ts';
 import { ForwardedBatch } from '../../../../../src/dynamo/replication/fast-path/forwarded-batch.ts';
 import { PutBatch } from '../../../../../src/dynamo/replication/fast-path/put-batch.ts';
-import { Forwarder, GRACE_MS } from '../../../../../src/dynamo/replication/quorum/forwarder.ts';
-import { LeaderClocks } from '../../../../../src/dynamo/replication/quorum/leader-clocks.ts';
+import { Forwarder } from '../../../../../src/dynamo/replication/quorum/forwarder.ts';
 import { Replica } from '../../../../../src/dynamo/replication/replica/replica.ts';
 import type { StoredSpan } from '../../../../../src/parts/storage/engine.ts';
 import { LogStructuredEngine } from '../../../../../src/parts/storage/log-structured-engine.ts';
@@ -34,7 +35,7 @@ test('a SET of a large value is batched, and no replica reads the old value', as
 
   const valueReads = t.mock.method(ValueFiles.prototype, 'read').mock;
   const batches = t.mock.method(PutBatch.prototype, 'send').mock;
-  const decoded = (['write', 'tryWrite', 'merge'] as const).map((name) => {
+  const decoded = (['write', 'tryPut', 'merge'] as const).map((name) => {
     return t.mock.method(Replica.prototype, name).mock;
   });
   await setAll('a', 20, 'new'.repeat(7 * KIB));
@@ -115,7 +116,7 @@ test('forwarded SETs of large values share batches', async (t) => {
   const batches = sent.calls.filter((call) => call.arguments[1](0).kind === 'coordinate-many');
   ok(forwarded >= 15 && batches.length < forwarded, `${batches.length} for ${forwarded} writes`);
   const budgetsMs = batches.map((call) => call.arguments[2]);
-  ok(Math.min(...budgetsMs) > REQUEST_MS + GRACE_MS, `timeouts of ${budgetsMs} ms`);
+  ok(Math.min(...budgetsMs) > REQUEST_MS + TRANSIT_GRACE_MS, `timeouts of ${budgetsMs} ms`);
 });
 
 /** Returns six nodes, and a key whose SETs n1 forwards in batches. */

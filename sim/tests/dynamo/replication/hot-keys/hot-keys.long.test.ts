@@ -6,13 +6,13 @@ import { test } from 'node:test';
 import { ByteReader } from '../../../../../src/base/bytes.ts';
 import type { KeyspaceNumber } from '../../../../../src/base/ids.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
+import type { Admission } from '../../../../../src/dynamo/admission/admission.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { ItemReader } from '../../../../../src/dynamo/protocol/messages/batch-items.ts';
 import type { Request } from '../../../../../src/dynamo/protocol/messages/messages.ts';
 import { readHeader, readMessage } from '../../../../../src/dynamo/protocol/wire/wire.ts';
 import { getBatched } from '../../../../../src/dynamo/replication/fast-path/batched-requests.ts';
 import { READS_UNTIL_HOT } from '../../../../../src/dynamo/replication/hot-keys/hot-key-cache.ts';
-import type { Admission } from '../../../../../src/dynamo/replication/load/admission.ts';
 import { ValueFile } from '../../../../../src/parts/storage/values/value-file.ts';
 import { KEYSPACES, LATEST, SIBLINGS } from '../../../../cluster/cluster.ts';
 import type { Value } from '../../../../cluster/redis-client.ts';
@@ -260,6 +260,9 @@ test('a hot key expires, is deleted, and follows SWAPDB and FLUSHDB', async () =
   for (const command of [['DEL', 'gone'], ['FLUSHDB']]) {
     await s.createHot('gone');
     await s.write(third, ...command);
+    // Any request starts the periodic readings of the replicas' clocks when they are due.
+    await s.send(outsider, 'GET', '{gone}other');
+    await s.world.runFor(10);
     const { requests } = await s.expectReads(outsider, 'gone', 'missing');
     deepEqual(requests, ROUND);
   }

@@ -62,11 +62,16 @@ test('a node forwards requests to a primary in its own data center', async () =>
   }
   deepEqual([...deployment.crossings], [['east>west relay', 30]]);
   // If all replicas in the local data center are down, the remote data center coordinates, but it
-  // cannot provide a local quorum.
+  // cannot provide a local quorum. If n1 is a replica, it forms a majority with the west.
   await deployment.cutOff(['n2', 'n3'], 'crash');
-  const failures = new Set<string | undefined>();
-  for (let key = 0; key < 10; key++) failures.add(await deployment.value('n1', `key-${key}`));
-  deepEqual([...failures], ['no-answer']);
+  const outcomes = new Set<string | undefined>();
+  for (let key = 0; key < 10; key++) {
+    const isReplica = deployment.cluster.holders(`${LATEST}/key-${key}`).includes('n1');
+    const value = await deployment.value('n1', `key-${key}`);
+    equal(value, isReplica ? 'n3' : 'no-answer');
+    outcomes.add(value);
+  }
+  equal(outcomes.size, 2);
   equal(await deployment.value('n1', 'key-3', 'quorum'), 'no-answer');
   equal(await deployment.value('n1', 'key-3', 2), 'n3');
   await deployment.world.settle(deployment.cluster.closeAll());

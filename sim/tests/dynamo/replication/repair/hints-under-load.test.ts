@@ -2,12 +2,12 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Admission } from '../../../../../src/dynamo/admission/admission.ts';
 import { actorOf, type Dot } from '../../../../../src/dynamo/causality/dot.ts';
 import { encodeObject } from '../../../../../src/dynamo/causality/object-format.ts';
 import type { StoredObject } from '../../../../../src/dynamo/causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../../../../src/dynamo/causality/version-vector.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
-import type { Admission } from '../../../../../src/dynamo/replication/load/admission.ts';
 import { slotOf } from '../../../../../src/dynamo/ring/slot.ts';
 import { Side } from '../../../../../test/support/replication/test-sides.ts';
 import { TestServer } from '../../../../../test/support/storage/test-engine.ts';

@@ -6,11 +6,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Slot } from '../../../../../src/base/ids.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
+import { withChangedMember, withNextEpoch } from '../../../../../src/cluster/topology/steps.ts';
 import type {
   NamedRepair,
   RepairRequest,
-} from '../../../../../src/cluster/node/repair-scheduler.ts';
-import { withChangedMember, withNextEpoch } from '../../../../../src/cluster/topology/steps.ts';
+} from '../../../../../src/dynamo/replication/repair/repair-scheduler.ts';
 import { slotOf } from '../../../../../src/dynamo/ring/slot.ts';
 import { LATEST, SimCluster } from '../../../../cluster/cluster.ts';
 import { hideRollbacks } from '../../../../cluster/led-group.ts';

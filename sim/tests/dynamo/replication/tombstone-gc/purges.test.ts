@@ -247,10 +247,14 @@ test('a watermark does not cover a fallback coordinator that still has hints', a
   const fallback = scenario.cluster.names.find((name) => !primaries.includes(name)) as string;
   for (const name of primaries) scenario.cluster.crash(name);
   await scenario.untilAll(({ membersAlive }) => membersAlive === 2);
-  await scenario.write(fallback, ['{k}dead', '{k}kept'], put('v'));
+  await scenario.write(fallback, ['{k}dead'], put('v'));
+  // Only the coordinator gets this write, so the survey of the fallbacks lets the purge go on.
   scenario.intercept = (request) => {
-    return carries(request, '{k}kept') ? { kind: 'read-clock' } : undefined;
+    const isHint = request.kind === 'store-hint' && `${request.key}` === '{k}kept';
+    return isHint || carries(request, '{k}kept') ? { kind: 'read-clock' } : undefined;
   };
+  const kept = scenario.send(fallback, '{k}kept', put('v'), { w: 1 });
+  equal((await scenario.world.settle(kept)).kind, 'ok');
   await scenario.start(primaries);
   while ((await scenario.values('{k}dead')).length === 0) await scenario.world.runFor(200);
   await scenario.write(primaries[0] as string, ['{k}dead'], DELETE);

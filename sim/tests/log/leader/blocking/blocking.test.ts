@@ -30,7 +30,8 @@ test('a waiter keeps its place between two of its proposals', async ({ mock }) =
     Forwarding.prototype,
     'send',
     function (this: Forwarding, ...args: Parameters<typeof send>) {
-      for (const proposal of args[2]) Object.assign(waitOf(proposal) ?? {}, { isHeld: false });
+      for (const proposal of args[2].proposals)
+        Object.assign(waitOf(proposal) ?? {}, { isHeld: false });
       return send.apply(this, args);
     },
   );

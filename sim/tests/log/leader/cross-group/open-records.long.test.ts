@@ -57,7 +57,7 @@ test('only the keys of an undecided intent fail, and the error names the cause',
     equal(await scenario.run(node, 'SET', `${b}other`, 1), 'OK');
     equal(await scenario.run(node, 'INCR', `${b}other`), 2);
     deepEqual(await scenario.run(node, 'KEYS', '*other'), [`${b}other`]);
-    equal(await scenario.run(node, 'DBSIZE'), 4);
+    await scenario.expectUndecided(node, 'DBSIZE');
   }
   // A key in the same message does not wait either.
   const pipeline = scenario.request(coordinator, [

@@ -9,7 +9,7 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { hasExpiringHead } from '../../../../../src/dynamo/replication/replica/expiry/expiring-head.ts';
+import { hasExpiringHead } from '../../../../../src/dynamo/objects/expiring-head.ts';
 import { isThorough, seedsFrom } from '../../../../../test/support/inputs/test-repeats.ts';
 import { RedisCluster } from '../../../../cluster/redis-cluster.ts';
 import { checkPagesAtRest } from '../../../../runs/tree-run.ts';

@@ -3,8 +3,8 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
+import { visibleSiblings } from '../../../../../src/dynamo/objects/expiring-head.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
-import { visibleSiblings } from '../../../../../src/dynamo/replication/replica/expiry/expiring-head.ts';
 import { decodeValue } from '../../../../../src/parts/datatypes/envelope.ts';
 import type { Word } from '../../../../cluster/redis-client.ts';
 import { PageScenario } from '../../../../scenarios/test-page-scenario.ts';

@@ -3,10 +3,11 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { sha1Of } from '../../../../../src/redis/commands/scripts/script-cache.ts';
 import { PROBE_INTERVAL_MS } from '../../../../../src/redis/services/pubsub/detours.ts';
 import { BACKLOG_BYTES_MAX } from '../../../../../src/redis/services/pubsub/outgoing-stream.ts';
-import { MINORITY_MS } from '../../../../../src/redis/services/pubsub/sources.ts';
-import { type RedisClient, ReplyError } from '../../../../cluster/redis-client.ts';
+import { MINORITY_MS } from '../../../../../src/redis/services/pubsub/separations.ts';
+import { type RedisClient, ReplyError, type Word } from '../../../../cluster/redis-client.ts';
 import { QueueScenario } from '../../../../scenarios/test-queue-scenario.ts';
 import { RedisScenario } from '../../../../scenarios/test-scenario.ts';
 
@@ -289,6 +290,82 @@ test('a node that dies during a transaction with a publishing script disconnects
       equal(subscriber.isClosed, text === COUNT, `${name} ${text}`);
     }
   }
+});
+
+const RELAY = "redis.call('INCR', KEYS[1]) redis.call(unpack(ARGV))";
+const SILENT = `local run = redis.call
+  local function change(command) run(command, KEYS[1], 1) end
+  change(#ARGV > 0 and 'INCRBY' or 'DECRBY')`;
+
+function libraryOf(text: string): Word[] {
+  const code = `redis.register_function('run', function(KEYS, ARGV) ${text} end)`;
+  return ['FUNCTION', 'LOAD', 'REPLACE', `#!lua name=lib\n${code}`];
+}
+
+/**
+ * Has n2 send the commands, which increment `counter` from 1, and kills it between their commit on
+ * n1 and the reply. Returns whether a subscriber of the channel is disconnected.
+ */
+async function killBeforeReply(s: RedisScenario, commands: readonly Word[][], channel = 'news') {
+  await s.world.runFor(2_000);
+  const subscriber = await s.connect('n3', `SUBSCRIBE ${channel}`);
+  s.world.network.setLink('n1', 'n2', { delayMsMin: 300 });
+  void s.cluster.connect('n2').sendTogether(commands);
+  while ((await s.send('n1', 'GET', 'counter')) === '1') await s.world.runFor(20);
+  s.cluster.crash('n2');
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual(textsOf(subscriber), []);
+  return subscriber.isClosed;
+}
+
+for (const name of ['EVAL', 'EVALSHA', 'FCALL']) {
+  test(`a lost message of a computed command disconnects after ${name}`, async () => {
+    for (const form of ['alone', 'in MULTI', 'silent']) {
+      const s = await RedisScenario.begin();
+      const text = form === 'silent' ? SILENT : RELAY;
+      await s.send('n1', ...libraryOf(text));
+      // Only n1 knows the script.
+      await s.send('n1', 'EVAL', text, 1, 'counter', 'PING');
+      const script = { EVAL: text, EVALSHA: sha1Of(Buffer.from(text)) }[name] ?? 'run';
+      const call = [name, script, 1, 'counter', 'PUBLISH', 'news', 'lost'];
+      const commands = form === 'in MULTI' ? [['MULTI'], call, ['EXEC']] : [call];
+      equal(await killBeforeReply(s, commands), form !== 'silent', form);
+    }
+  });
+}
+
+test('a lost message of a script on the channel of an event disconnects', async () => {
+  const s = await RedisScenario.begin();
+  const channel = '__keyevent@0__:expired';
+  await s.send('n1', 'INCR', 'counter');
+  ok(await killBeforeReply(s, [['EVAL', RELAY, 1, 'counter', 'PUBLISH', channel, 1]], channel));
+});
+
+test('a node knows that a script is silent after it has sent it inside MULTI', async () => {
+  const s = await RedisScenario.begin();
+  await s.send('n1', 'DEL', 'counter');
+  const wrap = (...words: Word[]) => [['MULTI'], [...words, 1, 'counter', 'up'], ['EXEC']];
+  await s.world.settle(s.cluster.connect('n2').sendTogether(wrap('EVAL', SILENT)));
+  equal(await killBeforeReply(s, wrap('EVALSHA', sha1Of(Buffer.from(SILENT)))), false);
+});
+
+test('a call that is repeated for a new library announces its channels', async () => {
+  const s = await RedisScenario.begin();
+  await s.send('n1', ...libraryOf(SILENT));
+  await s.send('n1', 'INCR', 'counter');
+  await s.send('n2', 'FCALL', 'run', 1, 'other', 'up');
+  await s.world.runFor(2_000);
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  const hasRelay = (name: string) => s.cluster.node(name)?.libraries[0]?.includes(RELAY);
+  for (const from of ['n1', 'n3']) s.world.network.setLink(from, 'n2', { delayMsMin: 100 });
+  void s.cluster.connect('n1').send(...libraryOf(RELAY));
+  await s.world.runUntil(() => hasRelay('n1') === true);
+  equal(hasRelay('n2'), false);
+  void s.cluster.connect('n2').send('FCALL', 'run', 1, 'counter', 'PUBLISH', 'news', 'lost');
+  while ((await s.send('n1', 'GET', 'counter')) === '1') await s.world.runFor(10);
+  s.cluster.crash('n2');
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual([subscriber.isClosed, textsOf(subscriber)], [true, []]);
 });
 
 test('a detour leads through a third data center, and lasts until the link works', async () => {

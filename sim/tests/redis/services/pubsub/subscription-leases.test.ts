@@ -66,6 +66,20 @@ test('SUBSCRIBE outwaits the lease of a publisher that it cannot reach', async (
   equal(subscriber.pushes.length, 1);
 });
 
+test('SUBSCRIBE outwaits the lease of a publisher whose clock NTP slows down', async () => {
+  const s = await RedisScenario.begin();
+  await s.world.runFor(2 * LEASE_MS);
+  s.world.node('n1').quartz.slew(-1_000);
+  s.world.node('n2').quartz.slew(1_000);
+  equal(await publish(s), 0);
+  await s.world.runFor(10);
+  s.world.network.cut('n2', 'n1');
+  await s.world.runFor(LEASE_MS - 100);
+  const subscriber = await s.connect('n2', 'SUBSCRIBE news');
+  await publish(s);
+  equal(subscriber.pushes.length, 1);
+});
+
 test('a restarted node revokes the leases of its previous run', async () => {
   const s = await beginWithLeases();
   const expiryMs = s.world.nowMs + LEASE_MS;

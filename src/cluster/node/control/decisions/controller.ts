@@ -16,13 +16,13 @@ import { type Clock, type Log, sleep, type Timer } from '../../../../base/host/h
 import { countMachines } from '../../../../base/process-names.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
-import type { PeerResponse } from '../../../../dynamo/protocol/cluster-view.ts';
 import type { DiskState } from '../../../../dynamo/protocol/disk-state.ts';
 import type { ShareProgress } from '../../../../dynamo/protocol/messages/feed-messages.ts';
 import type {
   TopologyReply,
   TopologyRequest,
 } from '../../../../dynamo/protocol/messages/messages.ts';
+import type { PeerResponse } from '../../../../dynamo/protocol/peers.ts';
 import {
   slotsToTakeOver,
   slotsWaitingFor,
@@ -31,6 +31,10 @@ import { UNKNOWN_DISK_ID, type Vote } from '../../../consensus/acceptor.ts';
 import { type Proposal, type ProposalOutcome, quorumOf } from '../../../consensus/proposer.ts';
 import { withHistoryStarts } from '../../../topology/disk-histories.ts';
 import { findRecord } from '../../../topology/keyspace-records.ts';
+import {
+  hasCopiesWithoutHosts,
+  withSurvivingCopies,
+} from '../../../topology/losses/surviving-copies.ts';
 import {
   findConfiguredChoices,
   needsPlan,
@@ -46,6 +50,7 @@ import {
   withDownMembers,
   withLastIncarnations,
   withNextEpoch,
+  withRecovery,
   withVoters,
 } from '../../../topology/steps.ts';
 import {
@@ -254,7 +259,10 @@ export class Controller {
     const diskIds = await proposer.fetchDiskIds(
       map.present.filter((member) => map.isAlive(member)),
     );
-    const next = withLastIncarnations(change(map.topology), map.beyondIncarnation);
+    const next = withLastIncarnations(
+      withRecovery(map.topology, change(map.topology)),
+      map.beyondIncarnation,
+    );
     learner.adopt(this.#encode(withVoters({ ...next, voters: [] }, diskIds)));
     await Promise.all([this.#pollStates(), learner.hasStored(next.epoch)]);
   }
@@ -350,6 +358,12 @@ export class Controller {
     const { topology } = map;
     const states = await this.#pollStates();
     if (map.topology !== topology) return;
+    // A clone is converted without the configuration, so it still has the copies of the original.
+    if (hasCopiesWithoutHosts(topology)) {
+      const next = withSurvivingCopies(topology, withNextEpoch(topology));
+      await this.#propose(next, DECISION_TIMEOUT_MS);
+      return;
+    }
     const unreachable = this.#findUnreachableMembers(states);
     if (unreachable === 'unknown') return;
     if (unreachable !== undefined) {

@@ -1,9 +1,9 @@
 // Finds out whether the cluster has no keys. Its slots can then be placed in copysets for free.
 
 import { SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { BOOLEAN, EMPTY } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
-import type { Engine } from '../../../../parts/storage/engine.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
 
@@ -14,7 +14,7 @@ const RESPONSE_TIMEOUT_MS = 5_000;
 
 interface EmptyClusterDependencies {
   readonly map: ClusterMap;
-  readonly engine: Pick<Engine, 'countOf' | 'digests'>;
+  readonly engine: Pick<NodeEngine, 'countOf' | 'digests'>;
   readonly servers: ServerLink;
 }
 

@@ -16,7 +16,6 @@ import { type Host, sleep, type Timer } from '../../../../base/host/host.ts';
 import type { MaybePromise } from '../../../../base/maybe-promise.ts';
 import { formatRelease } from '../../../../base/release.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
-import { callPeer } from '../../../../dynamo/protocol/cluster-view.ts';
 import type { Decision } from '../../../../dynamo/protocol/messages/consensus-messages.ts';
 import type {
   FinishWritesRequest,
@@ -24,9 +23,9 @@ import type {
   TopologyReply,
   TopologyRequest,
 } from '../../../../dynamo/protocol/messages/messages.ts';
-import { dropReleased } from '../../../../dynamo/replication/repair/released-slots.ts';
+import { callPeer } from '../../../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../../../dynamo/replication/replica/context.ts';
-import type { PurgeMember } from '../../../../dynamo/replication/tombstone-gc/purge-member.ts';
+import type { Replication } from '../../../../dynamo/replication/replication.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { type AgreedTopology, type ClusterMember, isAwaited } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
@@ -54,12 +53,9 @@ export interface LearnerDependencies {
   readonly map: ClusterMap;
   readonly host: Pick<Host, 'clock' | 'log'>;
   readonly context: ReplicationContext;
-  readonly purges: PurgeMember;
+  readonly replication: Replication;
   /** Called right before and right after routing switches to another topology. */
   readonly onSwap: { before(): void; after(before: PlacedTopology): void };
-  /** Returns the slots that were handed over to this node, as in TopologyReply. */
-  readonly handedOver: () => Buffer;
-  readonly onSettled: () => void;
   /** Sends a heartbeat ahead of the next round of gossip. */
   readonly announce: () => void;
   /** See HandOver.passBarriers() in leader/log/hand-over.ts. */
@@ -167,7 +163,7 @@ export class TopologyLearner {
       epoch: map.epoch,
       taken: this.#adoptedEpoch,
       topology: map.epoch > epoch ? this.#encoded : undefined,
-      handedOver: this.#dependencies.handedOver(),
+      handedOver: this.#dependencies.replication.repairs.handedOver(),
       keepsForOthers: !map.isSettled || this.#mayHaveReleasedSlots || !context.hints.isEmpty,
       incarnation: context.engine.identity.incarnation,
     };
@@ -210,7 +206,7 @@ export class TopologyLearner {
    * Adopts a topology if it is newer. Throws like decodeTopology, PlacedTopology and Engine.write.
    */
   adopt(encoded: Buffer): void {
-    const { context, host, map, onSwap, purges } = this.#dependencies;
+    const { context, host, map, onSwap, replication } = this.#dependencies;
     const agreed = decodeTopology(encoded);
     if (agreed.epoch <= map.epoch || this.#isClosed) return;
     const keyspaces = map.topology.local;
@@ -218,7 +214,7 @@ export class TopologyLearner {
     const placed = new PlacedTopology({ ...agreed, keyspaces }, before);
     onSwap.before();
     map.setTopology(placed);
-    purges.leaveAll();
+    replication.leavePurges();
     context.rebuild.follow(before);
     this.#coverGained(before, placed);
     onSwap.after(before);
@@ -291,7 +287,7 @@ export class TopologyLearner {
     if (!map.isSettled && this.#isAdoptedByAll()) {
       map.isSettled = true;
       map.gossip.isAwaited = false;
-      this.#dependencies.onSettled();
+      this.#dependencies.replication.repairs.settle();
     }
     if (map.isSettled && this.#mayHaveReleasedSlots) this.#drop();
     else if (!map.isSettled) this.#scheduleCheck(CHECK_INTERVAL_MS);
@@ -311,10 +307,10 @@ export class TopologyLearner {
   }
 
   async #drop(): Promise<void> {
-    const { context, host, purges } = this.#dependencies;
+    const { host, replication } = this.#dependencies;
     const { epoch } = this.#dependencies.map;
     try {
-      const isDone = await dropReleased(context, purges);
+      const isDone = await replication.dropReleasedSlots();
       if (epoch === this.#dependencies.map.epoch) this.#mayHaveReleasedSlots = !isDone;
     } catch (error) {
       // A disk that fails here also fails writes, which report the problem.
@@ -329,6 +325,7 @@ const MEMBERSHIP_TEXTS = {
   leaving: 'is leaving',
   gone: 'has left',
   lost: 'was declared lost',
+  standby: 'stands by until kvorum data-center add',
 } as const;
 
 /** Returns log fields that list the membership changes and whether slots are migrating. */

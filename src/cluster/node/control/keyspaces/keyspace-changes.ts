@@ -16,6 +16,7 @@ import {
   quorumsOf,
   storedAs,
 } from '../../../../dynamo/protocol/keyspace.ts';
+import { withNamedDataCenters } from '../../../topology/data-centers/data-center-steps.ts';
 import { applyPins, findRecord, listDatabases } from '../../../topology/keyspace-records.ts';
 import {
   chooseNumber,
@@ -26,10 +27,11 @@ import {
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import type { AgreedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { ChangeOutcome, Confirmation, MemberChanges } from '../members/member-changes.ts';
-import type { RoomForecast } from '../members/room-guard.ts';
+import type { ChangeOutcome, MemberChanges } from '../members/member-changes.ts';
+import { DataCenterChanges } from './data-center-changes.ts';
 import { findErasing } from './keyspace-eraser.ts';
 import { describeRisks, describeUnsafeChange, refuseTooFewHosts } from './keyspace-guard.ts';
+import { type ChangeOptions, type KeyspacePlan, refuseUnconfirmed } from './keyspace-plan.ts';
 
 export interface KeyspaceReport extends Keyspace {
   readonly definedBy: 'configuration' | 'cluster';
@@ -54,21 +56,6 @@ export interface DroppedKeyspace {
   readonly number: number;
   readonly name: string;
   readonly waitsFor: readonly string[];
-}
-
-export interface KeyspacePlan extends RoomForecast {
-  /** Number of slots that migrate. */
-  readonly slots: number;
-  readonly bytes?: number | undefined;
-  readonly durationMs?: number | undefined;
-  readonly waitsFor: readonly string[];
-  readonly warnings: readonly string[];
-  /** The replicas that the change discards. If there are any, the change must be confirmed. */
-  readonly copyLoss: readonly string[];
-}
-
-export interface ChangeOptions extends Confirmation {
-  readonly isDryRun?: boolean | undefined;
 }
 
 export interface KeyspaceChange {
@@ -96,12 +83,14 @@ interface KeyspaceChangesDependencies {
 }
 
 export class KeyspaceChanges {
+  readonly dataCenters: DataCenterChanges;
   readonly #dependencies: KeyspaceChangesDependencies;
   readonly #map: ClusterMap;
 
   constructor(dependencies: KeyspaceChangesDependencies) {
     this.#dependencies = dependencies;
     this.#map = dependencies.map;
+    this.dataCenters = new DataCenterChanges(dependencies.map, dependencies.members);
   }
 
   /** The keyspaces that clients can use, as they are defined. */
@@ -238,16 +227,13 @@ export class KeyspaceChanges {
     const keys = await this.#countIfNeeded(before, keyspace);
     const plan = await this.#plan(before, keyspace, keys);
     if (options.isDryRun) return { before, keyspace, plan, outcome: undefined };
-    if (plan.copyLoss.length > 0 && !options.isConfirmed) {
-      const fix = 'Nothing was changed. Accept this with --force (?force=true over HTTP).';
-      throw new KvorumError('CONFIRMATION_REQUIRED', plan.copyLoss.join('; '), fix);
-    }
+    refuseUnconfirmed(plan, options);
     const outcome = await members.changeKeyspaces((latest): AgreedTopology => {
       if (!this.#isDecided(keyspace)) keyspace = define();
       if (this.#isDecided(keyspace)) return latest;
       // The checks and the confirmation were for `before`.
       if (!isSame(this.#find(keyspace.number), before)) throw changedMeanwhile(keyspace.name);
-      return withKeyspace(latest, keyspace);
+      return withNamedDataCenters(latest, withKeyspace(latest, keyspace));
     }, options);
     const raced = outcome.kind === 'decided' ? await this.#describeRace(before, keyspace) : [];
     return { before, keyspace, plan: { ...plan, warnings: [...plan.warnings, ...raced] }, outcome };
@@ -293,7 +279,7 @@ export class KeyspaceChanges {
   async #plan(before: Keyspace | undefined, after: Keyspace, keys: number): Promise<KeyspacePlan> {
     const { hasCopies, members } = this.#dependencies;
     const { topology } = this.#map;
-    const next = withKeyspace(topology, after);
+    const next = withNamedDataCenters(topology, withKeyspace(topology, after));
     const placed = new PlacedTopology({ ...next, keyspaces: topology.local }, topology);
     const risks = describeRisks(before, after, {
       keys,
@@ -302,7 +288,9 @@ export class KeyspaceChanges {
       copiesBefore: before === undefined ? 0 : topology.keyspace(before.number).n,
     });
     const isMoving = (next.placement.moving ?? next.placement).quorums?.[after.number];
-    const preview = await members.previewTopology(placed);
+    const keepsLayout = before?.name === after.name && haveSameQuorums(before, after);
+    const judgedKeyspaces = keepsLayout ? [] : [after.name];
+    const preview = await members.previewTopology(placed, { judgedKeyspaces });
     const { slots, bytes, durationMs, waitsFor, disks, shortages, warnings } = preview;
     const moves = isMoving
       ? { slots, bytes, durationMs, waitsFor, disks, shortages }

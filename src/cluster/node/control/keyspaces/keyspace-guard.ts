@@ -10,6 +10,7 @@ import {
   isPlainDatabase,
   type Keyspace,
 } from '../../../../dynamo/protocol/keyspace.ts';
+import { hasStandbyMembers } from '../../../topology/data-centers/standby-members.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 
 /** Returns why a change is unsafe if the keyspace has keys, and what to do instead. */
@@ -44,8 +45,10 @@ export function describeUnsafeChange(
 export function refuseTooFewHosts(
   { members }: PlacedTopology,
   before: Keyspace,
-  { n, name }: Keyspace,
+  { copies, n, name }: Keyspace,
 ): void {
+  // The placement checks counts for each data center, and may use standby members for them.
+  if (Object.keys(copies ?? {}).some((each) => hasStandbyMembers(members, each))) return;
   const staying = members.filter(({ membership = 'in' }) => membership === 'in');
   const hosts = new Set(staying.map(({ host }) => host)).size;
   if (n <= Math.max(hosts, before.n)) return;

@@ -4,8 +4,9 @@
 
 import type { Clock } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
-import type { BackgroundBudget } from '../../../../dynamo/replication/load/background-budget.ts';
-import type { Engine, ScanPortion, ScanRange } from '../../../../parts/storage/engine.ts';
+import type { BackgroundBudget } from '../../../../dynamo/admission/background-budget.ts';
+import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
+import type { ScanPortion, ScanRange } from '../../../../parts/storage/engine.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 
 /** Enough for a busy node to scan a million small keys. */
@@ -26,7 +27,7 @@ const SCAN_LIMIT_FACTOR = 8;
 interface KeyspaceSizesDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
-  readonly engine: Engine;
+  readonly engine: NodeEngine;
   readonly budget: BackgroundBudget;
   /** The size up to which a keyspace is small. */
   readonly bytesMax: number;

@@ -3,15 +3,15 @@
 import type { Clock } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { machineOf } from '../../../../base/process-names.ts';
+import type {
+  KeyspaceCount,
+  KeyspaceCounts,
+} from '../../../../dynamo/admission/keyspace-counts.ts';
+import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { json, repeated } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
 import { KEYSPACE } from '../../../../dynamo/protocol/field-codec.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
-import type {
-  KeyspaceCount,
-  KeyspaceCounts,
-} from '../../../../dynamo/replication/load/keyspace-counts.ts';
-import type { Engine } from '../../../../parts/storage/engine.ts';
 import type { DiskUse } from '../../../topology/partition-decision.ts';
 import type { KeyspaceLoad } from '../../../topology/spreading-cost.ts';
 import type { PartitionChoice } from '../../../topology/topology.ts';
@@ -29,7 +29,7 @@ export const SURVEY_KEYSPACES = new PeerCall('survey-keyspaces', {
 interface SurveyDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
-  readonly engine: Engine;
+  readonly engine: NodeEngine;
   readonly servers: ServerLink;
   readonly counts: KeyspaceCounts;
   readonly sizes: KeyspaceSizes;

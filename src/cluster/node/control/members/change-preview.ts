@@ -3,6 +3,10 @@
 import { type Address, asNodeId } from '../../../../base/ids.ts';
 import { nameProcess } from '../../../../base/process-names.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
+import {
+  type JoinRules,
+  withAdmittedMember,
+} from '../../../topology/data-centers/standby-members.ts';
 import { needsPlan, withPlan } from '../../../topology/partitions.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import {
@@ -12,7 +16,12 @@ import {
   withChangedMember,
   withJoinedMember,
 } from '../../../topology/steps.ts';
-import { type AgreedTopology, type ClusterMember, isPresent } from '../../../topology/topology.ts';
+import {
+  type AgreedTopology,
+  type ClusterMember,
+  isPresent,
+  isStandby,
+} from '../../../topology/topology.ts';
 
 /**
  * A change that an operator is considering: adding a node, removing one, new capacities by name,
@@ -38,6 +47,7 @@ const PLACEHOLDER_ADDRESS = 'nowhere:1' as Address;
 export function withProposedChange(
   topology: AgreedTopology,
   { add, remove, capacity = {} }: ProposedChange,
+  rules: JoinRules,
 ): AgreedTopology {
   let next = topology;
   const findMember = (name: string | undefined) => next.members.find((each) => each.name === name);
@@ -49,7 +59,13 @@ export function withProposedChange(
       httpAddress: PLACEHOLDER_ADDRESS,
       peerAddress: PLACEHOLDER_ADDRESS,
     };
-    next = withJoinedMember(next, { ...add, ...addresses, id, capacity: 1 });
+    const member = { ...add, ...addresses, id, capacity: 1 };
+    // A node that replaces another takes part wherever it is, unless the other stands by.
+    const replaced = findMember(remove);
+    next =
+      replaced !== undefined && !isStandby(replaced)
+        ? withJoinedMember(next, member)
+        : withAdmittedMember(next, member, rules);
   }
   const leaver = findMember(remove);
   if (leaver !== undefined && isPresent(leaver)) {

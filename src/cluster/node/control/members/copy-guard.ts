@@ -5,6 +5,7 @@
 import { KvorumError } from '../../../../base/errors.ts';
 import { ASK_OTHER_NODES } from '../../../../base/link-fault.ts';
 import { isPlainDatabase, type Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
+import { findRecord } from '../../../topology/keyspace-records.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
@@ -41,9 +42,16 @@ function findFewerCopies(
   before: PlacedTopology,
   after: AgreedTopology,
 ): string | undefined {
-  // Replicas that are counted per data center cannot be discarded, because no placement would
-  // exist.
-  if (copies !== undefined) return undefined;
+  if (copies !== undefined) {
+    // Only a loss of hosts lowers these counts. Keyspace changes have a guard of their own.
+    const kept = findRecord(after.definitions, number)?.keyspace.n ?? n;
+    const isLowered = kept < n && countStayingHosts(after) < countStayingHosts(before);
+    // Removing a data center asks for fewer copies, so only a single copy needs a confirmation.
+    const isRemoval = after.members.filter(isLost).length === before.members.filter(isLost).length;
+    return isLowered && (!isRemoval || kept === 1)
+      ? `would keep ${kept} of ${n} copies${RISKS[kept] ?? ''}`
+      : undefined;
+  }
   const left = countStayingHosts(after);
   // Replicas that a joining node has not received yet, or that were discarded earlier, do not
   // count.

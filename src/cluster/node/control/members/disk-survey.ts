@@ -7,9 +7,9 @@ import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { machineOf } from '../../../../base/process-names.ts';
 import { DISK_SURVEY_RELEASE } from '../../../../base/release.ts';
 import { SlotSet, type SlotSpan } from '../../../../base/slot-set.ts';
+import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
-import type { Engine } from '../../../../parts/storage/engine.ts';
 import type { NodeDisk } from '../../../topology/disk-room.ts';
 import { sumOf } from '../../../topology/load-trend.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
@@ -38,7 +38,7 @@ export interface DiskReport {
 
 interface SurveyDependencies {
   readonly map: ClusterMap;
-  readonly engine: Engine;
+  readonly engine: NodeEngine;
   readonly servers: ServerLink;
   readonly transfers: Pick<TransferSurvey, 'expectedBytesPerSecond'>;
 }

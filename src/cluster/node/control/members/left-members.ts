@@ -5,7 +5,7 @@
 import { badOption, type KvorumError } from '../../../../base/errors.ts';
 import type { NodeId } from '../../../../base/ids.ts';
 import { countMachines, isFirstProcess } from '../../../../base/process-names.ts';
-import { isStaying } from '../../../topology/steps.ts';
+import { isStaying, lostMemberError } from '../../../topology/steps.ts';
 import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
 
 /** Returns the member if it has left. The further processes of a machine follow its first. */
@@ -21,6 +21,15 @@ export function checkRestartedMember(topology: AgreedTopology, id: NodeId): void
   if (left !== undefined && wanted <= countMachines(members.filter(isStaying))) {
     throw leftMemberError(left);
   }
+}
+
+/** Throws BAD_OPTION for the directory of a lost member, whose name another node may have. */
+export function refuseLostDirectory(
+  { members }: AgreedTopology,
+  node: Pick<ClusterMember, 'id' | 'name'>,
+): void {
+  const isLost = members.some(({ id, membership }) => id === node.id && membership === 'lost');
+  if (isLost) throw lostMemberError(node);
 }
 
 export function leftMemberError({ name }: ClusterMember): KvorumError {

@@ -8,16 +8,20 @@
 
 import { KvorumError } from '../../../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../../../base/ids.ts';
-import { ASK_OTHER_NODES } from '../../../../base/link-fault.ts';
 import { isFirstProcess, machineOf } from '../../../../base/process-names.ts';
 import { explainOldRelease, isTooOld } from '../../../../base/release.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { findKeyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import type { UserRecord } from '../../../../parts/access/user.ts';
 import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
-import { quorumOf } from '../../../consensus/proposer.ts';
+import { withAdmittedMember } from '../../../topology/data-centers/standby-members.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../../topology/keyspace-copies.ts';
 import type { Layout } from '../../../topology/layout.ts';
+import {
+  findLostDataCenters,
+  withLostDataCenters,
+  withSurvivingCopies,
+} from '../../../topology/losses/surviving-copies.ts';
 import {
   refuseAgainstConfiguration,
   withChoice,
@@ -31,11 +35,10 @@ import {
   withCapacity,
   withChangedMember,
   withDownMembers,
-  withJoinedMember,
   withKnownPlacement,
   withLibraries,
+  withLostMembers,
   withNextEpoch,
-  withRecovery,
   withReplacedMember,
   withUsers,
 } from '../../../topology/steps.ts';
@@ -50,6 +53,7 @@ import { standingOf } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { findShortKeyspaces } from '../../conditions/cluster-conditions.ts';
 import { formatCondition } from '../../conditions/condition.ts';
+import { listLayoutWarnings } from '../../data-centers/layout-warnings.ts';
 import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
 import { isInMinority } from '../../reachability.ts';
 import type { Standing } from '../../status.ts';
@@ -62,7 +66,16 @@ import {
   withProposedChange,
 } from './change-preview.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
-import { checkRestartedMember } from './left-members.ts';
+import { checkRestartedMember, refuseLostDirectory } from './left-members.ts';
+import {
+  checkDiscardedKeyspaces,
+  completeLoss,
+  refuseLiveDataCenters,
+  refuseNeedlessRecovery,
+  refuseSilentSurvivors,
+  surveyVoters,
+} from './loss-guard.ts';
+import { type LossReport, reportLoss, unconfirmedLossError } from './loss-report.ts';
 import type {
   MigrationProgress,
   MovePreview,
@@ -70,6 +83,7 @@ import type {
   RebuildProgress,
 } from './move-progress.ts';
 import { listKeyspacesOn, type PartitionReport, reportPartitions } from './partition-report.ts';
+import { adviseAddition } from './placement-advice.ts';
 import type { NodeDisk, RoomForecast, RoomGuard } from './room-guard.ts';
 import { type StopAdvice, type StopReports, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
@@ -132,6 +146,14 @@ export interface JoiningNode extends MemberDescription {
 
 export interface ChangePreview extends MovePreview, RoomForecast {}
 
+interface PreviewOptions {
+  /** The migration of the change, if it has been planned. */
+  readonly plan?: AgreedTopology | undefined;
+  readonly newNode?: string | undefined;
+  /** Limits the warnings about the layout to these keyspaces. */
+  readonly judgedKeyspaces?: readonly string[];
+}
+
 type Change = (latest: AgreedTopology) => AgreedTopology;
 
 interface KnownAddresses extends Pick<TopologyReport, 'clusterId' | 'clusterUuid'> {
@@ -147,6 +169,16 @@ export type ChangeOutcome =
 export interface Confirmation {
   /** Whether the operator accepts that replicas of keys are discarded, or that disks lack room. */
   readonly isConfirmed?: boolean;
+}
+
+export interface LossConfirmation extends Confirmation {
+  /** The keyspaces whose keys the operator gives up, because only lost data centers had them. */
+  readonly discard?: readonly string[] | undefined;
+}
+
+export interface DataCenterLoss extends LossReport {
+  /** Undefined for a dry run. */
+  readonly outcome: ChangeOutcome | undefined;
 }
 
 interface RoomCheck {
@@ -272,6 +304,9 @@ export class MemberChanges {
       const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;
       throw new KvorumError('BAD_OPTION', why, OTHER_DIRECTORY_FIX);
     }
+    if (clusterId !== undefined && !this.#isOtherUuid(clusterUuid)) {
+      refuseLostDirectory(topology, newcomer);
+    }
     checkReplicationFactors(topology.copies, keyspaces, topology.definitions);
     const index = members.findIndex(({ name }) => name === newcomer.name);
     const known = members[index];
@@ -302,7 +337,7 @@ export class MemberChanges {
     if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
       return await this.#changeIfRoom(check, (latest) => {
         this.#checkAdmission(latest, request);
-        return withJoinedMember(latest, member);
+        return withAdmittedMember(latest, member, this.#map);
       });
     }
     const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
@@ -312,7 +347,7 @@ export class MemberChanges {
       const old = latest.members.find((each) => each.id === left.id);
       return old !== undefined && isPresent(old)
         ? withReplacedMember(latest, member, left)
-        : withJoinedMember(latest, member);
+        : withAdmittedMember(latest, member, this.#map);
     });
   }
 
@@ -349,10 +384,10 @@ export class MemberChanges {
       const fix = `Stop it first, or remove it gracefully: kvorum leave ${name}`;
       throw new KvorumError('BAD_OPTION', `${name} is alive, so it cannot be declared lost`, fix);
     }
-    return await this.#move(
-      (latest) => withChangedMember(latest, id, { membership: to }),
-      confirmation,
-    );
+    return await this.#move((latest) => {
+      const next = withChangedMember(latest, id, { membership: to });
+      return isLost ? completeLoss(this.#map.topology, next) : next;
+    }, confirmation);
   }
 
   /** Lets this process leave while the rest of its machine stays. Rejects like join(). */
@@ -360,7 +395,7 @@ export class MemberChanges {
     const { self } = this.#map;
     return await this.#change((latest) => {
       const { id, membership = 'in' } = latest.members[self] as ClusterMember;
-      return membership === 'in'
+      return membership === 'in' || membership === 'standby'
         ? withChangedMember(latest, id, { membership: 'leaving' })
         : latest;
     });
@@ -374,9 +409,14 @@ export class MemberChanges {
   /**
    * Appoints new voters and declares these members lost, when too few voters are left for a regular
    * decision because the others are dead or have lost their disks. Rejects with BAD_OPTION while
-   * enough voters can vote, and with CONFIRMATION_REQUIRED.
+   * enough voters can vote, unless the members are a whole data center, and with
+   * CONFIRMATION_REQUIRED.
    */
-  async recover(names: readonly string[], { isConfirmed }: Confirmation = {}): Promise<void> {
+  async recover(
+    names: readonly string[],
+    confirmation: LossConfirmation = {},
+  ): Promise<ChangeOutcome> {
+    const { discard, isConfirmed } = confirmation;
     const { members, topology } = this.#map;
     const machines = names.map((name) => this.#indexOfMachine(name));
     for (const index of machines) {
@@ -386,39 +426,66 @@ export class MemberChanges {
     }
     const indices = machines.flatMap((index) => [index, ...this.#map.processesOf(index)]);
     const ids = new Set(indices.map((index) => (members[index] as ClusterMember).id));
-    const next = withRecovery(topology, ids);
-    const deciders = decidersOf(topology, next);
-    const wiped = await this.#controller.findVotersWithoutVote(deciders);
-    const intact = deciders.filter((voter) => !wiped.includes(voter));
-    // A voter whose link with this node is stalled may still decide with the other voters.
-    const down = intact.filter(({ member }) => !this.#map.isRunning(member));
-    if (intact.length - down.length >= quorumOf(deciders)) {
-      const leaves = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
-      const fix = leaves || 'No recovery is needed.';
-      throw new KvorumError(
-        'BAD_OPTION',
-        'recovery refused: enough voters are responding for a regular decision',
-        fix,
-      );
+    const change = (latest: AgreedTopology) => {
+      return completeLoss(this.#map.topology, withLostMembers(latest, ids), discard);
+    };
+    const declared = withLostMembers(topology, ids);
+    const voters = await surveyVoters(this.#map, this.#controller, declared);
+    if (voters.hasQuorum && findLostDataCenters(topology, declared).length > 0) {
+      return await this.#move(change, confirmation);
     }
-    if (names.length === 0 && intact.length >= quorumOf(deciders)) {
-      const absent = down.map(({ member }) => machineOf(this.#nameOf(member))).join(',');
-      const fix =
-        `${ASK_OTHER_NODES} Start the voters that are down. If they are permanently dead: ` +
-        `kvorum recover --lost ${absent}`;
-      throw new KvorumError(
-        'BAD_OPTION',
-        `recovery refused: these voters do not respond but have not been declared lost: ${absent}`,
-        fix,
-      );
-    }
-    checkPlacementPossible(next, topology.configured);
+    refuseNeedlessRecovery(this.#map, voters, names);
+    const next = change(this.#map.topology);
+    checkPlacementPossible(next, this.#map.topology.configured);
     if (!isConfirmed) await this.#refuseShortages(next, this.#moveCheck);
     await this.#controller.recover((latest) => {
-      const without = withRecovery(latest, ids);
+      const without = change(latest);
       if (!isConfirmed) refuseCopyLoss(this.#map, without);
       return without;
     });
+    return this.#unchanged();
+  }
+
+  /**
+   * Declares all members of these data centers lost: by a regular decision if enough voters are
+   * left, and otherwise like recover(). The request is idempotent. Rejects with BAD_OPTION,
+   * NO_SUCH_KEYSPACE or CONFIRMATION_REQUIRED.
+   */
+  async giveUpDataCenters(
+    names: readonly string[],
+    { discard, isConfirmed, isDryRun }: LossConfirmation & { readonly isDryRun?: boolean } = {},
+  ): Promise<DataCenterLoss> {
+    const map = this.#map;
+    await refuseLiveDataCenters(map, this.#controller, names);
+    const isGivenUp = () => !map.present.some((each) => names.includes(map.dataCenterOf(each)));
+    const { hasQuorum } = await surveyVoters(
+      map,
+      this.#controller,
+      withLostDataCenters(map.topology, names),
+    );
+    if (isGivenUp()) {
+      const nothing = { nodes: [], appointsVoters: false, keyspaces: [], shortages: [] };
+      return { ...nothing, outcome: isDryRun ? undefined : this.#unchanged() };
+    }
+    if (!hasQuorum) refuseSilentSurvivors(map, names);
+    // A dry run shows the keyspaces that the operator has to name.
+    const next = withSurvivingCopies(map.topology, withLostDataCenters(map.topology, names));
+    if (!isDryRun) checkDiscardedKeyspaces(map.topology, next, discard ?? []);
+    checkPlacementPossible(next, map.topology.configured);
+    const losses = reportLoss(map, next);
+    const isChecked = isDryRun || !isConfirmed;
+    const shortages = isChecked ? await this.#room.findShortages(next) : [];
+    const report = { ...losses, appointsVoters: !hasQuorum, shortages };
+    if (isDryRun) return { ...report, outcome: undefined };
+    if (!isConfirmed) throw unconfirmedLossError(report);
+    const change = (latest: AgreedTopology) => {
+      return isGivenUp()
+        ? latest
+        : completeLoss(this.#map.topology, withLostDataCenters(latest, names), discard);
+    };
+    if (hasQuorum) return { ...report, outcome: await this.#change(change, { isConfirmed }) };
+    await this.#controller.recover(change);
+    return { ...report, outcome: this.#unchanged() };
   }
 
   /** Changes a member's capacity, which is its share of the keys. Rejects like join(). */
@@ -506,7 +573,7 @@ export class MemberChanges {
    */
   async preview(proposal: ProposedChange): Promise<ChangePreview> {
     await this.surveySizes();
-    let next = withProposedChange(this.#map.topology, proposal);
+    let next = withProposedChange(this.#map.topology, proposal, this.#map);
     if (proposal.add !== undefined && proposal.remove !== undefined) {
       const index = this.#indexOf(proposal.remove);
       const membership = this.#map.isRunning(index) ? 'leaving' : 'lost';
@@ -517,25 +584,27 @@ export class MemberChanges {
     if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
     if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
     if (proposal.copysets) {
-      return await this.previewTopology(next, this.#planCopysets(next));
+      return await this.previewTopology(next, { plan: this.#planCopysets(next) });
     }
     const idle = { ...next, placement: finalPlacement(next) };
     const inCopysets = isBalanced(idle) ? undefined : await this.#controller.planIfEmpty(idle);
-    return await this.previewTopology(next, inCopysets, proposal.add?.name);
+    return await this.previewTopology(next, { plan: inCopysets, newNode: proposal.add?.name });
   }
 
-  /** Like preview(), for the topology that a change would produce, and its plan if it has any. */
+  /** Like preview(), for the topology that a change would produce. */
   async previewTopology(
     next: AgreedTopology,
-    plan?: AgreedTopology,
-    newNode?: string,
+    { plan, newNode, judgedKeyspaces }: PreviewOptions = {},
   ): Promise<ChangePreview> {
     const { present, topology } = this.#map;
     const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
     const { planned, ...room } = await this.#room.forecast(withDownMembers(plan ?? next, down));
     const { keyspaces } = planned.layouts.at(-1) as Layout;
-    const known = findShortKeyspaces(topology).map(formatCondition);
-    const warnings = findShortKeyspaces({ configured: planned.configured, keyspaces })
+    const known = [...findShortKeyspaces(topology), ...adviseAddition(topology)].map(
+      formatCondition,
+    );
+    const short = findShortKeyspaces({ configured: planned.configured, keyspaces });
+    const warnings = [...short, ...adviseAddition(planned)]
       .map(formatCondition)
       .filter((message) => !known.includes(message));
     const copyLoss = describeCopyLoss(topology, next);
@@ -543,7 +612,7 @@ export class MemberChanges {
     const preview = {
       ...this.#progress.previewOf(planned),
       ...room,
-      warnings,
+      warnings: [...warnings, ...listLayoutWarnings(planned, judgedKeyspaces)],
       copyLoss,
       partitions,
     };

@@ -1,9 +1,10 @@
-// Tells an operator what a scattered ring costs, because its conversion moves data and therefore
-// needs the operator's decision.
+// Tells an operator of changes to the placement that move data, and therefore need the operator's
+// decision: the conversion of a scattered ring, and the addition of a data center.
 
 import { nameGroup, type PreferenceTable } from '../../../../dynamo/ring/preference-list.ts';
 import type { Layout } from '../../../topology/layout.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import { isStandby } from '../../../topology/topology.ts';
 import type { HealthCondition } from '../../conditions/condition.ts';
 
 /** Returns no advice during a migration, or before the first decision of a new cluster. */
@@ -19,6 +20,15 @@ export function adviseConversion(topology: PlacedTopology): HealthCondition[] {
   const cost = 'batches are small and many commands are forwarded';
   const advice = 'preview the conversion with kvorum plan --copysets, and start it with --yes';
   return [{ kind: 'placement', name: keyspace.name, problem: `${what}, so ${cost}`, advice }];
+}
+
+export function adviseAddition({ members }: PlacedTopology): HealthCondition[] {
+  const names = new Set(members.filter(isStandby).map(({ dataCenter }) => dataCenter));
+  return [...names].map((name) => {
+    const problem = `the nodes of data center ${name} stand by, and have no copies`;
+    const advice = `once all have joined, run kvorum data-center add ${name}`;
+    return { kind: 'placement', name, problem, advice };
+  });
 }
 
 function hasOwnerInSeveralGroups({ lists }: PreferenceTable): boolean {

@@ -9,13 +9,12 @@ import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { RANGE_BYTES_RELEASE } from '../../../../base/release.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
+import type { TransferState } from '../../../../dynamo/replication/repair/repair-scheduler.ts';
 import type { ReplicationContext } from '../../../../dynamo/replication/replica/context.ts';
-import type { TableProgress } from '../../../../dynamo/replication/transfer/slot-transfer.ts';
 import type { EngineStats } from '../../../../parts/storage/engine.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { ARRIVED } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { TransferState } from '../../repair-scheduler.ts';
 import { listMoves } from './slot-moves.ts';
 
 /** Some slots of one keyspace, and the bytes that a node stores in them. */
@@ -63,7 +62,13 @@ const WAIT_MS = 400;
 /** A measurement is reported for this time after its rest. */
 const VALID_MS = 5_000;
 const NO_SLOTS: StoredSlots = { slots: 0, bytes: 0 };
-const NOTHING_SURVEYED: TableProgress = { surveyed: new Map(), bytesLeft: 0, bytesArrived: 0 };
+const NOTHING_SURVEYED: TransferState = {
+  surveyed: new Map(),
+  bytesLeft: 0,
+  bytesArrived: 0,
+  bytesReceived: 0,
+  isPaused: false,
+};
 
 export class SlotSizes {
   readonly #dependencies: SlotSizesDependencies;

@@ -5,12 +5,14 @@
 // nothing yet, counts as down here, although requests are still sent to a suspect node. Neither
 // does a node count that reports an unusable disk, damage, or a broken link to a node that stays.
 
+import { LOCAL_SPARE_RELEASE } from '../../../../base/release.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { memberHealth } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { brokenLinksOf } from '../../conditions/broken-links.ts';
 import { describeReported, findReported } from '../../conditions/reported-conditions.ts';
+import { findStoppedCommands, MAJORITY_COMMANDS } from '../../data-centers/stopped-commands.ts';
 import { isDrainedAndDown } from '../../reachability.ts';
 import { servedRequests } from '../../served-requests.ts';
 
@@ -72,9 +74,16 @@ function reasonToStay(
   if (leavers.some((leaver) => isNeededForMajority(map, leaver, alive))) {
     return 'without it too few voters are left to decide membership changes';
   }
+  if (isNeededForReplicaGroups(map, leavers, alive)) {
+    return `without it ${MAJORITY_COMMANDS} lack a majority of the replicas`;
+  }
   const staying = new Set([...alive].filter((member) => !reserved.has(member)));
   const mayLoseReserved = staying.size < alive.size && leavers.some((each) => map.isRunning(each));
-  if (mayLoseReserved && (!isServedBy(map, staying) || !keepsMajority(map, staying))) {
+  const areTooFew = () => {
+    if (!isServedBy(map, staying) || !keepsMajority(map, staying)) return true;
+    return isNeededForReplicaGroups(map, leavers, staying);
+  };
+  if (mayLoseReserved && areTooFew()) {
     const names = namesOf(map, [...alive.intersection(reserved)]);
     return `${names} may stop at any moment, and then too few nodes would be left`;
   }
@@ -130,9 +139,34 @@ function isServedBy(map: ClusterMap, alive: ReadonlySet<MemberIndex>): boolean {
   // `local-quorum` needs different replicas in each data center.
   const homes = new Set(map.present.map((member) => map.dataCenterOf(member)));
   return [...homes].every((home) => {
-    const { reads, writes } = servedRequests(map.topology, { ...view, home });
+    const needsLocalMajority = [...alive].some((each) => {
+      return map.dataCenterOf(each) === home && map.releases.isBefore(each, LOCAL_SPARE_RELEASE);
+    });
+    const { reads, writes } = servedRequests(map.topology, { ...view, home, needsLocalMajority });
     return reads === 'all' && writes === 'all';
   });
+}
+
+/**
+ * Whether the stop ends a majority of replicas. A keyspace that never survives this stop, as with
+ * two copies, is no reason to wait, and neither is a majority that is missing already.
+ */
+function isNeededForReplicaGroups(
+  map: ClusterMap,
+  leavers: readonly MemberIndex[],
+  alive: ReadonlySet<MemberIndex>,
+): boolean {
+  const listStopped = (isAlive: (member: MemberIndex) => boolean) => {
+    return findStoppedCommands(map.topology, isAlive).majority;
+  };
+  const stopped = listStopped((member) => alive.has(member));
+  if (stopped.length === 0) return false;
+  const isLeaver = (member: MemberIndex) => leavers.includes(member);
+  const unavoidable = [
+    ...listStopped((member) => map.isPresent(member) && !isLeaver(member)),
+    ...listStopped((member) => alive.has(member) || (isLeaver(member) && map.isRunning(member))),
+  ];
+  return stopped.some((name) => !unavoidable.includes(name));
 }
 
 function keepsMajority({ topology: { voters } }: ClusterMap, alive: ReadonlySet<MemberIndex>) {

@@ -15,12 +15,12 @@
 
 import { type Clock, type Random, sleep } from '../../../../base/host/host.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
-import { callPeer, type Peers } from '../../../../dynamo/protocol/cluster-view.ts';
 import type {
   BacklogReply,
   ReservationReply,
   ReservationRequest,
 } from '../../../../dynamo/protocol/messages/messages.ts';
+import { callPeer, type Peers } from '../../../../dynamo/protocol/peers.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { Backlog, StopAdvice, StopReports } from './stop-advice.ts';
 

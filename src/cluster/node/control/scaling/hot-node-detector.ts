@@ -5,9 +5,9 @@
 import { messageOf } from '../../../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
 import { SLOT_COUNT } from '../../../../base/ids.ts';
+import type { SlotTraffic } from '../../../../dynamo/admission/slot-traffic.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
-import type { SlotTraffic } from '../../../../dynamo/replication/load/slot-traffic.ts';
 import {
   decideLoadShedding,
   type LoadSheddingState,

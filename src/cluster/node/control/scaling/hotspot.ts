@@ -3,8 +3,8 @@
 // (topology/scaling.ts). Neither do nodes help a spread keyspace whose clients lose by spreading.
 
 import type { KeyspaceNumber, Slot } from '../../../../base/ids.ts';
+import type { KeyspaceTraffic } from '../../../../dynamo/admission/slot-traffic.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
-import type { KeyspaceTraffic } from '../../../../dynamo/replication/load/slot-traffic.ts';
 import type { Hotspot } from '../../../topology/load-trend.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 

@@ -49,7 +49,7 @@ export interface MachineTarget {
 
 interface MemberOfTopology {
   readonly name: string;
-  readonly state: 'in' | 'leaving' | 'gone' | 'lost';
+  readonly state: 'in' | 'leaving' | 'gone' | 'lost' | 'standby';
   /** Whether it has no slots and cannot finish leaving, so that it is none of the wanted nodes. */
   readonly isDrainedAndDown?: boolean;
 }
@@ -60,12 +60,13 @@ interface MemberOfTopology {
  * processes is.
  */
 export function machineTarget(members: readonly MemberOfTopology[], wanted: number): MachineTarget {
-  const isPresent = ({ state }: MemberOfTopology) => state === 'in' || state === 'leaving';
+  const isPresent = ({ state }: MemberOfTopology) => state !== 'gone' && state !== 'lost';
   const namesOf = (some: typeof members) => [...new Set(some.map(({ name }) => machineOf(name)))];
   const present = namesOf(members.filter(isPresent));
   const former = members.filter((each) => isFirstProcess(each) && !present.includes(each.name));
   const lost = namesOf(former.filter(({ state }) => state === 'lost'));
-  const counted = namesOf(members.filter((each) => isPresent(each) && !each.isDrainedAndDown));
+  const isCounted = (each: MemberOfTopology) => each.state !== 'standby' && !each.isDrainedAndDown;
+  const counted = namesOf(members.filter(isPresent).filter(isCounted));
   const missing = wanted - counted.length;
   if (missing > 0) return { nodes: present.length + missing, present, gone: [], lost };
   return { nodes: present.length, present, gone: namesOf(former), lost };

@@ -3,12 +3,9 @@
 // `kvorum status`, and so that the next controller knows what the last steps have shown.
 
 import type { Clock } from '../../../../base/host/host.ts';
+import type { KeyspaceTraffic, SlotTraffic } from '../../../../dynamo/admission/slot-traffic.ts';
 import { json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
-import type {
-  KeyspaceTraffic,
-  SlotTraffic,
-} from '../../../../dynamo/replication/load/slot-traffic.ts';
 import type { ScaleAdvice } from '../../../topology/bottlenecks.ts';
 import type { ScaleState } from '../../../topology/scale-state.ts';
 import type { ServerLink } from '../../server-link.ts';

@@ -8,10 +8,11 @@
 
 import { uniteRanges } from '../../../../parts/datatypes/strings/excerpt.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
+import type { Meters } from '../../../admission/request-meter.ts';
 import { EMPTY_VECTOR } from '../../../causality/version-vector.ts';
 import type { UnbatchedReason } from '../../../protocol/fast-path-counters.ts';
 import type { Failure, GetOutcome, PreparedReplies } from '../../../protocol/request.ts';
-import type { BatchDependencies, Meters } from '../batch-dependencies.ts';
+import type { BatchDependencies } from '../batch-dependencies.ts';
 import { NO_RECEIPT } from '../forwarded-requests.ts';
 
 /** Waits for R primaries. `Result` is the number of a local copy, or a fetched copy. */

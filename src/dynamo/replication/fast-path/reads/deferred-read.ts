@@ -13,9 +13,9 @@
 import { assert } from '../../../../base/assert.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
 import type { Stored } from '../../../../parts/storage/engine-key.ts';
+import { DISK_SLOW_MS } from '../../../local-data/key-loads.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
 import type { PendingWrite } from '../../quorum/deadline-sweep.ts';
-import { DISK_SLOW_MS } from '../../quorum/hedger.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';
 import { ClientRead, Fallback } from './client-read.ts';
 

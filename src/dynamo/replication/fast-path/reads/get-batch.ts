@@ -11,21 +11,20 @@
 import { assert } from '../../../../base/assert.ts';
 import type { ByteSpan } from '../../../../base/bytes.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
+import { DISK_SLOW_MS } from '../../../local-data/key-loads.ts';
+import { expiresSoon, isStillLive } from '../../../objects/expiry-rules.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
-import type { PeerResponse } from '../../../protocol/cluster-view.ts';
 import { BatchItems, ItemReader } from '../../../protocol/messages/batch-items.ts';
 import type { Request } from '../../../protocol/messages/messages.ts';
+import type { PeerResponse } from '../../../protocol/peers.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
 import type { RepeatedItems } from '../../hot-keys/repeated-items.ts';
 import type { PendingWrite } from '../../quorum/deadline-sweep.ts';
-import { DISK_SLOW_MS } from '../../quorum/hedger.ts';
 import { ResponseCollector } from '../../quorum/response-collector.ts';
-import { expiresSoon } from '../../register/expiry-rules.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';
 import type { MergedRequests } from '../merged-requests.ts';
 import { ReadReceipt, type ReplicaSet } from '../replica-sets.ts';
 import { ClientRead, Fallback, type Reader } from './client-read.ts';
-import { isStillLive } from './outcomes.ts';
 
 export interface GetBatchDependencies extends BatchDependencies {
   readonly repeatedItems: RepeatedItems;
@@ -128,11 +127,16 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     this.#state = 'sent';
     const { keyspace } = this.#set.rules;
     this.request = { kind: 'compare-many', keyspace: keyspace.number, items: this.items.view() };
-    const kept = this.context.replica.whenKept(keyspace, { sequence: this.lastSequence });
+    const kept = this.context.replica.whenDurable(keyspace, { sequence: this.lastSequence });
     if (kept !== undefined) void this.#awaitLocalDurability(kept);
     for (let i = 1; i < this.r; i++) this.askAnother(via);
     this.watch(this.startMs);
     this.#conclude();
+  }
+
+  override onSlow(): void {
+    if (this.isFinished || this.askAnother()) return;
+    if (this.#set.hasSubstitutes) this.giveUp();
   }
 
   protected budgetAt(nowMs: number): number {

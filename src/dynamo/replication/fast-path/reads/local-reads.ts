@@ -45,7 +45,7 @@ const PAGED_BYTES_MAX = 1024 * 1024;
 const head = new ByteSpan();
 const headCopy = new PlainObject();
 /** A scratch object that is reused for each read. */
-const foundState: FoundState = { sequence: 0, expiresAt: 0 };
+const foundState: FoundState = { sequence: 0, expiresAt: 0, isLeaseChecked: false };
 
 interface OfferedRead {
   readonly set: ReplicaSet;
@@ -101,7 +101,8 @@ export class LocalReads {
       const outcome = this.#decodeHead(key, askedMs);
       if (outcome === undefined) return false;
       const read = deferred?.endWait() ?? this.#createRead(replies).begin(false);
-      const isFinal = outcome.kind === 'found' && this.#answersAlone(set, key, expiryOf(outcome));
+      const isFinal =
+        outcome.kind === 'found' && this.#answersAlone(set, replies, key, expiryOf(outcome));
       const batch = isFinal ? undefined : this.#batchOf(set);
       read.expected = { ...outcome, receipt: batch?.receipt ?? set.rules.ownReceipt };
       batch?.addVersion(key, stored, lengthOfVersion(stored.view()), sequence);
@@ -121,7 +122,13 @@ export class LocalReads {
     const isFinal =
       set.r === 1
         ? sequence <= context.engine.durableSequence()
-        : this.#answersAlone(set, key, isKnown ? copy.expiresAt : 0, isKnown ? copy : undefined);
+        : this.#answersAlone(
+            set,
+            replies,
+            key,
+            isKnown ? copy.expiresAt : 0,
+            isKnown ? copy : undefined,
+          );
     const batch = isFinal ? undefined : this.#batchOf(set);
     batch?.addVersion(key, stored, isKnown ? copy.versionEnd - copy.from : 0, sequence);
     if (isFound) batch?.watchExpiry(copy.expiresAt, askedMs);
@@ -140,13 +147,22 @@ export class LocalReads {
   }
 
   /** Whether a lease proves the copy that was just found. `copy` is given if it has been parsed. */
-  #answersAlone(set: ReplicaSet, key: KeySpan, expiresAt: number, copy?: PlainObject): boolean {
+  #answersAlone(
+    set: ReplicaSet,
+    { isForwarded, leaseCheck }: PreparedReplies,
+    key: KeySpan,
+    expiresAt: number,
+    copy?: PlainObject,
+  ): boolean {
     const lease = set.lease?.held;
-    if (lease === undefined) return false;
+    // The request of another node may be read before a revocation that was sent earlier.
+    if (lease === undefined || isForwarded) return false;
     const { context, copies, counters } = this.#dependencies;
     foundState.sequence = copy?.dotActor === LOG ? 0 : copies.sequence;
     foundState.expiresAt = expiresAt;
+    foundState.isLeaseChecked = leaseCheck?.running === lease;
     if (!mayAnswerAloneFor(context, lease, key, foundState)) return false;
+    if (leaseCheck !== undefined) leaseCheck.running = lease;
     counters.leases.localReads += 1;
     return true;
   }
@@ -180,7 +196,7 @@ export class LocalReads {
     headCopy.readAnyType(paged.stored, 0, paged.stored.length);
     const bytes = this.#readPaged(paged, key, replies);
     if (bytes === undefined) return false;
-    const isFinal = this.#answersAlone(set, key, expiresAt, headCopy);
+    const isFinal = this.#answersAlone(set, replies, key, expiresAt, headCopy);
     const batch = isFinal ? undefined : this.#batchOf(set);
     const receipt = batch?.receipt ?? set.rules.ownReceipt;
     batch?.addVersion(key, head, headCopy.versionEnd, copies.sequence);

@@ -1,5 +1,5 @@
 // Turns a copy into the outcome of a read. The outcome describes a time before any replica was
-// asked, and holds if its values are still live after the last response (register/expiry-rules.ts).
+// asked, and holds if its values are still live after the last response (objects/expiry-rules.ts).
 
 import { ByteReader, ByteSpan } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
@@ -10,8 +10,8 @@ import { readObject } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
 import { liveSiblings } from '../../../causality/siblings.ts';
 import { readVector } from '../../../causality/vector-format.ts';
+import { earlierExpiry } from '../../../objects/expiry-rules.ts';
 import type { GetOutcome, Receipt } from '../../../protocol/request.ts';
-import { judgeExpiry } from '../../register/expiry-rules.ts';
 import { hasPagedString } from '../../strings/string-assembly.ts';
 
 export type CopyOutcome = Exclude<GetOutcome, { kind: 'no-answer' }>;
@@ -69,14 +69,4 @@ export function expiryOf(outcome: CopyOutcome): number {
     if (hasOnlyExpiredFields(live, lastMs)) expiresAt = earlierExpiry(expiresAt, lastMs);
   }
   return expiresAt;
-}
-
-export function earlierExpiry(one: number, other: number): number {
-  return one === 0 || hasExpired(other, one) ? other : one;
-}
-
-/** Whether a confirmed read may return a value that it has found live. */
-export function isStillLive(expiresAt: number, answeredMs: number): boolean {
-  // The other fields only distinguish the verdicts on which such a read falls back.
-  return judgeExpiry(expiresAt, { askedMs: 0, answeredMs, hasExpiryMark: false }) === 'live';
 }

@@ -25,7 +25,7 @@ test('only a primary with a complete slot reports that a key is absent', async (
     rebuild: { isRebuilding: ({ slot }) => slot === REBUILDING },
     watermarks: { objectAt: () => EMPTY_OBJECT },
     replica: {
-      whenKept: () => undefined,
+      whenDurable: () => undefined,
       marks: { isMarked: () => false } as unknown as KeyMarks,
       leases: new LeaseTable(testContext({})),
     },

@@ -9,6 +9,7 @@ import { KeySpan, StoredSpan } from '../../../../parts/storage/engine.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
 import { writeVector } from '../../../causality/vector-format.ts';
+import { KeyLoads, serveItems } from '../../../local-data/key-loads.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { ItemsRequest, Reply } from '../../../protocol/messages/messages.ts';
 import {
@@ -20,7 +21,6 @@ import {
 import { hasVersion } from '../../hot-keys/hot-key-cache.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { PagedCopy } from '../../strings/paged-copy.ts';
-import { KeyLoads, serveItems } from '../key-loads.ts';
 import { mayVouchFor } from './vouching.ts';
 
 /** Values that would make the response longer than this limit are omitted. */
@@ -59,7 +59,10 @@ export function compareVersions(
   });
   return thenOrNow(loading, () => {
     const reply = { kind: 'compared-many', differing: differing.sort((a, b) => a - b) } as const;
-    return thenOrNow(replica.whenKept(view.keyspace(request.keyspace), { sequence }), () => reply);
+    return thenOrNow(
+      replica.whenDurable(view.keyspace(request.keyspace), { sequence }),
+      () => reply,
+    );
   });
 }
 
@@ -134,7 +137,7 @@ export function readVersionBytes(
   }
   if (peeked !== 'found' || found.omittedBytes === 0) return replica.read(keyspace, at);
   const prefix = Buffer.from(found.view());
-  return thenOrNow(replica.whenKept(keyspace, { sequence: found.sequence }), () => prefix);
+  return thenOrNow(replica.whenDurable(keyspace, { sequence: found.sequence }), () => prefix);
 }
 
 export function lengthOfVersion(object: Buffer): number {
@@ -205,7 +208,7 @@ class ReadReply {
     const { replica, view } = this.#context;
     const reply = { kind: 'read-copies', entries: this.#entries.view() } as const;
     const sequence = this.#lastSequence;
-    const durable = replica.whenKept(view.keyspace(this.#keyspace), { sequence });
+    const durable = replica.whenDurable(view.keyspace(this.#keyspace), { sequence });
     return durable === undefined ? reply : durable.then(() => reply);
   }
 

@@ -1,7 +1,7 @@
 // Counts finished reads for admission control and metrics. Reads that began at the same time are
 // counted together, because reading the clock costs as much as a read.
 
-import type { Meters } from '../batch-dependencies.ts';
+import type { Meters } from '../../../admission/request-meter.ts';
 
 const KINDS = ['found', 'missing', 'forwarded'] as const;
 

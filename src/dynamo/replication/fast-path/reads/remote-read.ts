@@ -16,6 +16,7 @@ import { assert } from '../../../../base/assert.ts';
 import { ByteReader, ByteSpan } from '../../../../base/bytes.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
 import { isCountedFormat, readVersion } from '../../../causality/object-format.ts';
+import { isStillLive } from '../../../objects/expiry-rules.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { BatchItems } from '../../../protocol/messages/batch-items.ts';
 import {
@@ -33,7 +34,7 @@ import { missingOutcome } from '../batched-requests.ts';
 import type { ChosenPrimaries, ForwardRoutes } from '../forward-routes.ts';
 import type { Rules } from '../replica-sets.ts';
 import { ClientRead, Fallback, type Reader } from './client-read.ts';
-import { type CopyOutcome, expiryOf, isStillLive, outcomeOf } from './outcomes.ts';
+import { type CopyOutcome, expiryOf, outcomeOf } from './outcomes.ts';
 import { ReadTally } from './read-tally.ts';
 
 export interface RequestBatch {

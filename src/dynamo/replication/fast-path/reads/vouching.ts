@@ -38,6 +38,8 @@ export interface FoundState {
   sequence: number;
   /** The earliest expiry that the reply depends on, or 0. */
   expiresAt: number;
+  /** Whether the clocks have shown the lease to be running since the read has arrived. */
+  isLeaseChecked?: boolean;
 }
 
 /** Whether a copy for which this node may vouch needs no confirmation. */
@@ -45,9 +47,9 @@ export function mayAnswerAloneFor(
   { engine, replica, view }: ReplicationContext,
   lease: HeldLease,
   key: KeySpan,
-  { expiresAt, sequence }: FoundState,
+  { expiresAt, isLeaseChecked, sequence }: FoundState,
 ): boolean {
-  held.isLeased = lease.isRunning;
+  held.isLeased = isLeaseChecked ? !lease.hasEnded : lease.isRunning;
   held.isComplete = lease.isComplete(key.slot);
   held.isTentative = replica.tentative.mayHaveKey(key);
   held.isDurable =

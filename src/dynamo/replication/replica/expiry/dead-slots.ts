@@ -13,20 +13,16 @@
 import { ByteReader, ByteSpan } from '../../../../base/bytes.ts';
 import type { Clock } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
-import {
-  type Engine,
-  KeySpan,
-  type ScanPortion,
-  type ScanRange,
-} from '../../../../parts/storage/engine.ts';
-import type { Put } from '../../../../parts/storage/engine-key.ts';
+import { KeySpan, type ScanPortion, type ScanRange } from '../../../../parts/storage/engine.ts';
 import { readVersion } from '../../../causality/object-format.ts';
+import { deadFrom } from '../../../causality/siblings.ts';
 import { EMPTY_VECTOR, type VersionVector } from '../../../causality/version-vector.ts';
+import { DYING_SCAN_LIMITS } from '../../../local-data/entry-marks.ts';
+import type { NodeEngine, RecordPut } from '../../../local-data/node-engine.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
 import type { BaseContext } from '../base-context.ts';
-import { DYING_SCAN_LIMITS } from '../entry-marks.ts';
-import { deadFrom, flagPut, flagRemoval } from '../purge-watermarks.ts';
+import { flagPut, flagRemoval } from '../purge-watermarks.ts';
 import { DyingKeys, type IndexMemory } from './dying-keys.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -129,7 +125,7 @@ class SlotTable {
   }
 }
 
-const NONE: readonly Put[] = [];
+const NONE: readonly RecordPut[] = [];
 
 // Keys that expire in the future get a smaller share of the index, so that there is room for
 // tombstones.
@@ -139,7 +135,7 @@ const SOON_MS = 60_000;
 const CROWDED_SHARE = 3 / 4;
 
 export class DeadSlots {
-  readonly #engine: Engine;
+  readonly #engine: NodeEngine;
   readonly #clock: Clock;
   readonly #budget: BaseContext['budget'];
   readonly #view: ClusterView;
@@ -259,7 +255,7 @@ export class DeadSlots {
    * Returns the slot's flag if it is not stored yet, to be written together with a dead or expiring
    * object.
    */
-  missingFlag(at: SlotAt): readonly Put[] {
+  missingFlag(at: SlotAt): readonly RecordPut[] {
     return this.at(at) !== undefined ? NONE : [flagPut(at, this.#clock.wallMs())];
   }
 
@@ -343,7 +339,7 @@ export class DeadSlots {
   }
 
   /** Returns the records of all flags, so that they can be rewritten. */
-  records(): Put[] {
+  records(): RecordPut[] {
     return this.all().map((slot) => flagPut(slot, slot.sinceMs));
   }
 

@@ -20,24 +20,18 @@ import type { SlotSet } from '../../../../base/slot-set.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import type { ObjectVersion } from '../../../causality/siblings.ts';
+import { deadFrom } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
+import { scanClientKeys } from '../../../local-data/client-keys.ts';
+import { DYING_SCAN_LIMITS } from '../../../local-data/entry-marks.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
+import type { ExpiryStats } from '../../../protocol/expiry.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import type { BaseContext } from '../base-context.ts';
-import { scanClientKeys } from '../client-keys.ts';
-import { DYING_SCAN_LIMITS } from '../entry-marks.ts';
-import { deadFrom } from '../purge-watermarks.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import { BUCKETS_PER_TTL, expiryBucketOf, NO_BUCKET } from './expiry-buckets.ts';
 import { ExpiryNotifier } from './expiry-notifier.ts';
-
-export interface ExpiryStats {
-  /** Number of keys that will expire. */
-  readonly keys: number;
-  /** The average remaining TTL of the expiring keys in milliseconds; 0 if there are none. */
-  readonly meanLeftMs: number;
-}
 
 /** The expiry counts for all slots that have the same primaries. */
 interface ExpiryGroup {

@@ -3,7 +3,7 @@
 
 import { type HybridTime, millisOf } from '../../../causality/hybrid-clock.ts';
 import type { ObjectVersion } from '../../../causality/siblings.ts';
-import { deadFrom } from '../purge-watermarks.ts';
+import { deadFrom } from '../../../causality/siblings.ts';
 
 export const BUCKETS_PER_TTL = 512;
 /** The bucket of a key that is deleted or has no expiry. */

@@ -1,12 +1,12 @@
 // Remembers the keys that a leader has recently checked, and whose lives it may be extending
-// (register/expiry-rules.ts). The marks need no release and take a fixed amount of memory: keys
+// (objects/expiry-rules.ts). The marks need no release and take a fixed amount of memory: keys
 // share the buckets of a table, and a collision only sends a read of an expired key to the leader.
 
 import { ByteReader, type ByteSpan } from '../../../../base/bytes.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
-import { EXPIRY_MARK_MS, mayBeExtended } from '../../register/expiry-rules.ts';
+import { EXPIRY_MARK_MS, mayBeExtended } from '../../../objects/expiry-rules.ts';
 import type { BaseContext } from '../base-context.ts';
 import { hashOf } from '../key-marks.ts';
 

@@ -65,7 +65,8 @@ class FakeNode {
       view,
     });
     this.ended = new ExpiryNotifier(context, dead as unknown as DeadSlots);
-    const replica = { marks: { isMarked: () => this.isMarked }, expiryMarks: { has: () => false } };
+    const marks = { hasIntent: () => false, isMarked: () => this.isMarked };
+    const replica = { marks, expiryMarks: { has: () => false } };
     this.ended.start(replica, { isRebuilding: () => false });
   }
 

@@ -22,13 +22,12 @@ import { decodeObject, isCountedFormat, readVersion } from '../../../causality/o
 import type { PlainObject } from '../../../causality/plain-object.ts';
 import { LOG } from '../../../causality/position.ts';
 import { rankOf } from '../../../causality/rank.ts';
-import { latestOf, type ObjectVersion } from '../../../causality/siblings.ts';
+import { deadFrom, latestOf, type ObjectVersion } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
+import { DYING_MARK } from '../../../local-data/entry-marks.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { Expiry } from '../../../protocol/expiry.ts';
 import type { BaseContext } from '../base-context.ts';
-import { DYING_MARK } from '../entry-marks.ts';
-import { deadFrom } from '../purge-watermarks.ts';
 import type { RebuildState } from '../recovery/rebuild-state.ts';
 import type { DeadSlots, SlotIndex } from './dead-slots.ts';
 import { ExpiryReporters } from './expiry-reporters.ts';

@@ -11,10 +11,15 @@ import {
   type ScanLimits,
   type ScanPortion,
 } from '../../../../parts/storage/engine.ts';
+import { scanClientKeys } from '../../../local-data/client-keys.ts';
+import {
+  replaceSubranges,
+  type Subrange,
+  subrangeLimits,
+  subrangeOf,
+} from '../../../local-data/slot-subranges.ts';
 import type { SlotAt } from '../../../protocol/addressing.ts';
 import type { BaseContext } from '../base-context.ts';
-import { scanClientKeys } from '../client-keys.ts';
-import { replaceSubranges, type Subrange, subrangeLimits, subrangeOf } from '../slot-subranges.ts';
 
 interface TimedSubrange extends Subrange {
   dueMs: number;

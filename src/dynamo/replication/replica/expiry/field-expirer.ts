@@ -18,19 +18,19 @@ import { fanOut } from '../../../../base/fan-out.ts';
 import type { Timer } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../../base/ids.ts';
 import type { Entry } from '../../../../parts/storage/engine.ts';
-import type { EngineKey, Put } from '../../../../parts/storage/engine-key.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
 import type { Rank } from '../../../causality/rank.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
+import { EXPIRING_FIELDS_MARK } from '../../../local-data/entry-marks.ts';
+import type { RecordKey, RecordPut } from '../../../local-data/node-engine.ts';
+import { expiringHeadOf, hasExpiringHead } from '../../../objects/expiring-head.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { FieldExpiry, FieldExpiryListener } from '../../../protocol/execution.ts';
 import { PURGE_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { FIELD_EXPIRIES, type RunOnPages } from '../../../protocol/messages/page-commands.ts';
 import type { BaseContext } from '../base-context.ts';
-import { EXPIRING_FIELDS_MARK } from '../entry-marks.ts';
 import { SlotIndex } from './dead-slots.ts';
 import type { IndexMemory } from './dying-keys.ts';
-import { expiringHeadOf, hasExpiringHead } from './expiring-head.ts';
 import { ExpirySchedule } from './expiry-schedule.ts';
 
 const FLAG = 16;
@@ -81,7 +81,7 @@ export class FieldExpirer {
   }
 
   /** Returns the records of all flags, so that they can be rewritten. */
-  records(): Put[] {
+  records(): RecordPut[] {
     return [...this.#slots.values()].map(flagPut);
   }
 
@@ -102,7 +102,7 @@ export class FieldExpirer {
   }
 
   /** Returns the flag that must be written together with an object, if any. */
-  missingFlag(at: SlotAt, object: StoredObject): Put | undefined {
+  missingFlag(at: SlotAt, object: StoredObject): RecordPut | undefined {
     return hasExpiringHead(object) && !this.#slots.has(numberOf(at)) ? flagPut(at) : undefined;
   }
 
@@ -288,11 +288,11 @@ export class FieldExpirer {
   }
 }
 
-function flagKey({ keyspace, slot }: SlotAt): EngineKey {
+function flagKey({ keyspace, slot }: SlotAt): RecordKey {
   return { keyspace: PURGE_KEYSPACE, slot, key: Buffer.of(FLAG, keyspace) };
 }
 
-function flagPut(at: SlotAt): Put {
+function flagPut(at: SlotAt): RecordPut {
   return { ...flagKey(at), kind: 'put', value: NO_BYTES, growth: 1 };
 }
 

@@ -1,22 +1,24 @@
 // Holds back the report of an expired copy while a logged write of its key may be on its way. The
 // leader may have found the key live, so that write may extend its life, or belong before the
 // expiry. The report waits for the entries that this node has logged (key-marks.ts), and briefly
-// for the entry of a leader that has only checked the key (expiry-marks.ts).
+// for the entry of a leader that has only checked the key (expiry-marks.ts). It waits for an intent
+// until its end, but an overdue report does not hold up the other events of its slot.
 
 import type { Timer } from '../../../../base/host/host.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
+import { EXPIRY_MARK_MS } from '../../../objects/expiry-rules.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { Expiry } from '../../../protocol/expiry.ts';
-import { EXPIRY_MARK_MS } from '../../register/expiry-rules.ts';
 import type { BaseContext } from '../base-context.ts';
 import type { KeyMarks } from '../key-marks.ts';
 import type { ExpiryMarks } from './expiry-marks.ts';
 
 export interface ReplicaMarks {
-  readonly marks: Pick<KeyMarks, 'isMarked'>;
+  readonly marks: Pick<KeyMarks, 'hasIntent' | 'isMarked'>;
   readonly expiryMarks: Pick<ExpiryMarks, 'has'>;
 }
 
+/** The promise resolves when the expiry is removed or overdue. */
 interface Undecided extends PromiseWithResolvers<void> {
   readonly expiry: Expiry;
 }
@@ -66,9 +68,10 @@ export class UndecidedExpiries {
     return true;
   }
 
-  /** Resolves when no expiry of the slot waits. Returns undefined if that is so already. */
+  /** Resolves when only overdue expiries of the slot wait. Returns undefined if that is so. */
   whenDecided(at: SlotAt): Promise<void> | undefined {
-    const [first] = (this.#slots.size > 0 && this.#slots.get(nameOf(at))?.values()) || [];
+    const keys = this.#slots.size > 0 ? this.#slots.get(nameOf(at)) : undefined;
+    const first = keys?.values().find(({ expiry }) => !this.#isOverdue(expiry));
     return first?.promise.then(() => this.whenDecided(at));
   }
 
@@ -79,13 +82,16 @@ export class UndecidedExpiries {
   }
 
   list(): Expiry[] {
-    return [...this.#slots.values()].flatMap((keys) => {
-      return Array.from(keys.values(), ({ expiry }) => expiry);
-    });
+    return this.#listWaiting().map(({ expiry }) => expiry);
+  }
+
+  #listWaiting(): Undecided[] {
+    return [...this.#slots.values()].flatMap((keys) => [...keys.values()]);
   }
 
   #reportDecided(): void {
-    for (const expiry of this.list()) {
+    for (const { expiry, resolve } of this.#listWaiting()) {
+      if (this.#isOverdue(expiry)) resolve();
       if (this.#isDecided(expiry) && this.remove(expiry)) this.#report(expiry);
     }
     const { clock } = this.#context;
@@ -93,9 +99,13 @@ export class UndecidedExpiries {
     this.#timer = isWaiting ? clock.after(POLL_MS, () => this.#reportDecided()) : undefined;
   }
 
+  #isOverdue({ expiredAtMs }: Expiry): boolean {
+    return this.#context.view.wallMs() - expiredAtMs >= EXPIRY_MARK_MS;
+  }
+
   #isDecided(expiry: Expiry): boolean {
+    if (this.#isOverdue(expiry)) return !this.#replica.marks.hasIntent(expiry);
     const ageMs = this.#context.view.wallMs() - expiry.expiredAtMs;
-    if (ageMs >= EXPIRY_MARK_MS) return true;
     const key = this.#span.of(expiry);
     if (this.#replica.marks.isMarked(key)) return false;
     return ageMs >= ENTRY_WAIT_MS || !this.#replica.expiryMarks.has(key);

@@ -1,13 +1,22 @@
 // This node's promise that no client learns of a write which the holder of a lease lacks
-// (register/lease-rules.ts). Writes bypass the holder only after end(), so a grant that has not
-// ended may be renewed however late the request is.
+// (register/lease-rules.ts). Writes bypass the holder only after end().
 //
 //   running ──► revoked ──► ended      The holder has confirmed the end, or the time is up.
-//      └──────────────────────┘
+//      └──────────────────────┘        The holder has released the lease.
+//
+// A grant that is not renewed in time is revoked too, because the holder's clocks may stand still.
 
 import type { Clock, Timer } from '../../../../base/host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
-import { HONORED_MS, PATIENCE_MS } from '../../register/lease-rules.ts';
+import { HONORED_MS, NOTICE_MS, PATIENCE_MS } from '../../register/lease-rules.ts';
+
+/** How long the holder and the other grantor have taken to store the same write. */
+export interface StoreTimes {
+  /** The monotonic time at which the write began to wait for the holder. */
+  readonly sinceMs: number;
+  readonly holderMs: number;
+  readonly otherMs: number;
+}
 
 export interface GrantOptions {
   readonly holder: MemberIndex;
@@ -17,6 +26,7 @@ export interface GrantOptions {
   requestEnd(): void;
   /** Called before the waiting writes continue. */
   onEnd(): void;
+  onStored(times: StoreTimes): void;
 }
 
 export class Grant {
@@ -39,7 +49,7 @@ export class Grant {
     this.#clock = clock;
     this.#options = options;
     this.#untilMs = clock.monotonicMs() + HONORED_MS;
-    this.#timer = clock.after(HONORED_MS, this.#expire);
+    this.#timer = clock.after(HONORED_MS - NOTICE_MS, this.#expire);
   }
 
   get isRunning(): boolean {
@@ -50,10 +60,14 @@ export class Grant {
     return this.#ending.promise;
   }
 
-  /** Whether a write has waited too long for the holder. */
-  get isHolderLate(): boolean {
+  /** For how long the oldest waiting write has waited for the holder. */
+  get waitedMs(): number {
     const [sinceMs] = this.#waiting.values();
-    return sinceMs !== undefined && this.#clock.monotonicMs() - sinceMs >= PATIENCE_MS;
+    return sinceMs === undefined ? 0 : this.#clock.monotonicMs() - sinceMs;
+  }
+
+  get isHolderLate(): boolean {
+    return this.waitedMs >= PATIENCE_MS;
   }
 
   /** Returns whether the grant was extended. */
@@ -63,9 +77,18 @@ export class Grant {
     return true;
   }
 
-  /** Registers a write that waits for the holder. `resume` is called if the grant ends first. */
-  addWaiter(resume: () => void): void {
-    this.#waiting.set(resume, this.#clock.monotonicMs());
+  /**
+   * Registers a write that waits for the holder, and returns the monotonic time. `resume` is called
+   * if the grant ends first.
+   */
+  addWaiter(resume: () => void): number {
+    const nowMs = this.#clock.monotonicMs();
+    this.#waiting.set(resume, nowMs);
+    return nowMs;
+  }
+
+  noteStored(times: StoreTimes): void {
+    this.#options.onStored(times);
   }
 
   removeWaiter(resume: () => void): void {
@@ -76,6 +99,7 @@ export class Grant {
   revoke(): void {
     if (!this.isRunning) return;
     this.#state = 'revoked';
+    this.#untilMs = Math.max(this.#untilMs, this.#clock.monotonicMs() + NOTICE_MS);
     this.#options.requestEnd();
   }
 
@@ -97,7 +121,9 @@ export class Grant {
   }
 
   readonly #expire = (): void => {
-    const leftMs = this.#untilMs - this.#clock.monotonicMs();
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs >= this.#untilMs - NOTICE_MS) this.revoke();
+    const leftMs = this.#untilMs - (this.isRunning ? NOTICE_MS : 0) - nowMs;
     if (leftMs > 0) this.#timer = this.#clock.after(leftMs, this.#expire);
     else this.end();
   };

@@ -4,14 +4,15 @@
 // A lease belongs to one topology. A grant of an earlier topology is being revoked, and until it
 // has ended it counts for all slots of its keyspace, because the slots may have changed groups.
 
-import type { KeyspaceNumber } from '../../../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../../../base/ids.ts';
+import type { SlotSet } from '../../../../base/slot-set.ts';
 import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
 import { areLocal } from '../../../protocol/cluster-view.ts';
 import type { LeaseCounters } from '../../../protocol/fast-path-counters.ts';
 import type { GroupId } from '../../../protocol/group-id.ts';
-import { allowsLeases, type ChangeSource, keepsLease } from '../../register/lease-rules.ts';
+import { type ChangeSource, keepsLease } from '../../register/change-source.ts';
+import { allowsLeases } from '../../register/lease-rules.ts';
 import type { BaseContext } from '../base-context.ts';
-import type { Grant } from './grant.ts';
 import { GroupLease } from './group-lease.ts';
 
 /** With a shorter timeout, readers would stop waiting for a put before its holder has it. */
@@ -89,6 +90,14 @@ export class LeaseTable {
     }
   }
 
+  /** Like noteChange(), for a change of any keys in these slots. */
+  noteChangeOfSlots(keyspace: KeyspaceNumber, slots: SlotSet, source: ChangeSource): void {
+    for (const slot of slots) {
+      if (this.#active.length === 0) return;
+      this.noteChange({ keyspace, slot }, source);
+    }
+  }
+
   /** Ends this node's lease of the group, because its copies may lack a logged write. */
   noteMissedEntry(id: GroupId): void {
     this.findActive(id)?.held?.end();
@@ -114,13 +123,18 @@ export class LeaseTable {
   }
 
   /**
-   * Resolves when no holder can miss a change that this node has made so far, apart from its
-   * tentative puts. Returns undefined if that is so already.
+   * Resolves when no holder can miss a change that this node has made so far in the keyspace, or
+   * in the group of `slot`, apart from its tentative puts. Returns undefined if that is so already.
    */
-  whenRevoked(): Promise<undefined> | undefined {
-    if (!this.#active.some(isWithholding)) return undefined;
-    const grants = this.#active.filter(isWithholding).map(({ grant }) => grant as Grant);
-    return Promise.all(grants.map(({ ended }) => ended)).then(() => undefined);
+  whenRevoked(keyspace: KeyspaceNumber, slot: Slot | undefined): Promise<undefined> | undefined {
+    let endings: Promise<void>[] | undefined;
+    for (const group of this.#active) {
+      const { grant, id } = group;
+      if (!grant?.isWithholding || id.keyspace !== keyspace) continue;
+      if (slot !== undefined && !this.covers(group, { keyspace, slot })) continue;
+      (endings ??= []).push(grant.ended);
+    }
+    return endings && Promise.all(endings).then(() => undefined);
   }
 }
 
@@ -132,10 +146,6 @@ function end({ grant, held }: GroupLease): void {
 function withhold({ grant, held }: GroupLease): void {
   held?.end();
   grant?.withhold();
-}
-
-function isWithholding({ grant }: GroupLease): boolean {
-  return grant?.isWithholding === true;
 }
 
 function haveSameMembers(one: readonly MemberIndex[], other: readonly MemberIndex[]): boolean {

@@ -6,11 +6,11 @@ import { ByteReader } from '../../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
 import { KeySpan, type ScanRange } from '../../../../parts/storage/engine.ts';
 import { readVersion } from '../../../causality/object-format.ts';
+import { deadFrom } from '../../../causality/siblings.ts';
+import { keyBefore, scanClientKeys } from '../../../local-data/client-keys.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import { isPage } from '../../../protocol/page-keys.ts';
 import type { BaseContext } from '../base-context.ts';
-import { keyBefore, scanClientKeys } from '../client-keys.ts';
-import { deadFrom } from '../purge-watermarks.ts';
 import {
   estimateEntries,
   type IndexState,

@@ -3,7 +3,6 @@
 import type { Slot } from '../../../../base/ids.ts';
 import type { MaybePromise } from '../../../../base/maybe-promise.ts';
 import {
-  type Engine,
   type Entry,
   KeySpan,
   type ScanLimits,
@@ -11,13 +10,16 @@ import {
   type ScanRange,
   StoredSpan,
 } from '../../../../parts/storage/engine.ts';
-import type { KeyAt } from '../../../protocol/addressing.ts';
-import { keyBefore, scanClientKeys } from '../client-keys.ts';
+import { keyBefore, scanClientKeys } from '../../../local-data/client-keys.ts';
+import type { NodeEngine } from '../../../local-data/node-engine.ts';
+import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { ReplicaContext } from '../replica-context.ts';
 import { findFirstKeyOf } from './live-index.ts';
 import { estimateEntries, GAP_KEYS_MIN, isSingleKey, type Span } from './live-spans.ts';
 
 type ScanContext = Pick<ReplicaContext, 'dead' | 'engine' | 'liveIndex'>;
+
+const SPAN_LIMITS = { bytesMax: 1024 * 1024, isPrefixEnough: true };
 
 /** Like scanClientKeys(), but the portion may omit keys that are deleted or expired. */
 export function scanLiveKeys(
@@ -28,6 +30,25 @@ export function scanLiveKeys(
   const { engine, liveIndex } = context;
   if (!liveIndex.isUsedFor(range.keyspace)) return scanClientKeys(engine, range, limits);
   return new LiveScan(context, range, limits).run();
+}
+
+/**
+ * Scans the versions in a span of the slot, which is chosen in proportion to its live keys. Returns
+ * undefined if the index does not know the keys there.
+ */
+export function scanRandomSpan(
+  context: ScanContext & Pick<ReplicaContext, 'random'>,
+  { keyspace, slot }: SlotAt,
+): MaybePromise<ScanPortion> | undefined {
+  const { liveIndex, random } = context;
+  const span = liveIndex.spansOf(keyspace, slot)?.list.findAtShare(random.u32() / 2 ** 32);
+  if (span === undefined || span.entryCount === 0) return undefined;
+  const after = keyBefore(Buffer.from(span.first, 'latin1'));
+  return scanLiveKeys(
+    context,
+    { keyspace, fromSlot: slot, toSlot: slot, after },
+    { ...SPAN_LIMITS, entriesMax: Math.min(estimateEntries(span), 2 * span.entryCount) },
+  );
 }
 
 class LiveScan {
@@ -129,7 +150,7 @@ class LiveScan {
 }
 
 /** Like Engine.get(), but does not read the rest of a large value. */
-async function readPrefix(engine: Engine, at: KeyAt) {
+async function readPrefix(engine: NodeEngine, at: KeyAt) {
   const key = new KeySpan().of(at);
   const found = new StoredSpan();
   let result = engine.peekPrefix(key, found);

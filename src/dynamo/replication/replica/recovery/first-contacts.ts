@@ -8,7 +8,7 @@
 
 import { sleep } from '../../../../base/host/host.ts';
 import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
-import { callPeer, type Peers } from '../../../protocol/cluster-view.ts';
+import { callPeer, type Peers } from '../../../protocol/peers.ts';
 import type { ReplicaContext } from '../replica-context.ts';
 
 /** Interval between checks while gossip does not know yet whether a member is alive. */

@@ -25,8 +25,9 @@ import { badBytes } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
-import { type Engine, isCorruption } from '../../../../parts/storage/engine.ts';
-import type { EngineKey, Put, Stored } from '../../../../parts/storage/engine-key.ts';
+import { isCorruption } from '../../../../parts/storage/engine.ts';
+import type { Stored } from '../../../../parts/storage/engine-key.ts';
+import type { NodeEngine, RecordKey, RecordPut } from '../../../local-data/node-engine.ts';
 import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
 import { isPlainDatabase, type Keyspace, PURGE_KEYSPACE } from '../../../protocol/keyspace.ts';
@@ -61,6 +62,8 @@ interface SyncedSlots {
 }
 
 export class RebuildState {
+  /** Is called when slots that are being rebuilt have been in sync with another replica. */
+  onInSync: ((keyspace: KeyspaceNumber, slots: SlotSet) => void) | undefined;
   /** Called when the data directory has turned out to be rolled back. */
   onDistrust: (() => void) | undefined;
   /** These slots stay incomplete, because only the log brings back the marks of open intents. */
@@ -177,6 +180,7 @@ export class RebuildState {
       progress.slots = before;
       throw error;
     }
+    this.onInSync?.(keyspace.number, synced);
     return synced.size;
   }
 
@@ -282,7 +286,7 @@ export class RebuildState {
   }
 
   /** Returns the current records, so that they can be rewritten. */
-  records(): Put[] {
+  records(): RecordPut[] {
     return this.#context.view.keyspaces.map(({ number }) =>
       rebuiltPut(number, this.#completeIn(number), true),
     );
@@ -321,7 +325,10 @@ function unionOf(byMember: RebuildProgress['byMember']): SlotSet {
   return [...byMember.values()].reduce((all, slots) => all.union(slots), SlotSet.NONE);
 }
 
-async function readRecord(engine: Engine, key: EngineKey): Promise<Stored | 'damaged' | undefined> {
+async function readRecord(
+  engine: NodeEngine,
+  key: RecordKey,
+): Promise<Stored | 'damaged' | undefined> {
   try {
     return await engine.get(key);
   } catch (error) {
@@ -335,7 +342,7 @@ function completeIn(stored: Stored | 'damaged' | undefined): SlotSet {
 }
 
 /** Whether the directory is in use for the first time. */
-function isFresh({ identity }: Engine): boolean {
+function isFresh({ identity }: NodeEngine): boolean {
   return identity.incarnationBefore === 0;
 }
 
@@ -348,12 +355,16 @@ const BITMAP_BYTES = SLOT_COUNT / 8;
  *   keyspace 255, slot 0;  key: 03 | u8 keyspace   value: 16,384 bits; that of slot s is bit s % 8
  *                                                  of byte s / 8
  */
-export function rebuiltKey(keyspace: KeyspaceNumber): EngineKey {
+export function rebuiltKey(keyspace: KeyspaceNumber): RecordKey {
   const key = Buffer.from([REBUILT, keyspace]);
   return { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key };
 }
 
-export function rebuiltPut(keyspace: KeyspaceNumber, complete: SlotSet, isFirst: boolean): Put {
+export function rebuiltPut(
+  keyspace: KeyspaceNumber,
+  complete: SlotSet,
+  isFirst: boolean,
+): RecordPut {
   const value = complete.toBits();
   return { ...rebuiltKey(keyspace), kind: 'put', value, growth: isFirst ? 1 : 0 };
 }

@@ -36,7 +36,8 @@ import { KvorumError, messageOf } from '../../../../base/errors.ts';
 import { INCARNATION_EPOCH_MS, type Slot } from '../../../../base/ids.ts';
 import { appendTo } from '../../../../base/lists/short-lists.ts';
 import type { Entry } from '../../../../parts/storage/engine.ts';
-import type { Put, SpaceUse } from '../../../../parts/storage/engine-key.ts';
+import type { SpaceUse } from '../../../../parts/storage/engine-key.ts';
+import type { RecordPut } from '../../../local-data/node-engine.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type DiskState, type DiskStates, NO_DISK_STATE } from '../../../protocol/disk-state.ts';
 import { readMany } from '../../../protocol/field-codec.ts';
@@ -202,7 +203,7 @@ export class RollbackDetector {
    * next write. A full disk keeps its reserve for deletes, and gets the records with a later call.
    */
   savePeers(members: readonly MemberIndex[]): void {
-    let puts: Put[] = [];
+    let puts: RecordPut[] = [];
     this.#values.clear();
     for (let index = 0; index < members.length; index++) {
       const peer = this.#recordOf(members[index]!);
@@ -241,7 +242,7 @@ export class RollbackDetector {
   }
 
   /** Returns all records, so that they can be rewritten. */
-  records(): Put[] {
+  records(): RecordPut[] {
     this.#hasHistoryRecord = true;
     for (const peer of this.#peers.values()) peer.stored = peer.state;
     const peers = [...this.#peers.values()].map((peer) => peerPut(new ByteWriter(16), peer, true));
@@ -310,7 +311,7 @@ export class RollbackDetector {
     this.#runSequence = sequence ?? Number.POSITIVE_INFINITY;
   }
 
-  #historyPut(isFirst: boolean, validFrom = this.#validFrom): Put {
+  #historyPut(isFirst: boolean, validFrom = this.#validFrom): RecordPut {
     const value = new ByteWriter(64);
     value.varint(this.#run);
     value.varint(this.#history.length);
@@ -320,7 +321,7 @@ export class RollbackDetector {
   }
 
   /** Returns the sequence of the write, or undefined if the engine rejects it. */
-  #write(puts: readonly Put[], use: SpaceUse): number | undefined {
+  #write(puts: readonly RecordPut[], use: SpaceUse): number | undefined {
     try {
       return this.#context.engine.write(puts, 0, use).sequence;
     } catch (error) {
@@ -338,13 +339,13 @@ function peerKey(nodeNumber: number): Buffer {
 }
 
 /** Appends the value of the put to `w`. */
-function peerPut(w: ByteWriter, { key, state }: PeerRecord, isFirst: boolean): Put {
+function peerPut(w: ByteWriter, { key, state }: PeerRecord, isFirst: boolean): RecordPut {
   const start = w.length;
   writeState(w, state);
   return putOf(key, w.view(start), isFirst);
 }
 
-function putOf(key: Buffer, value: Buffer, isFirst: boolean): Put {
+function putOf(key: Buffer, value: Buffer, isFirst: boolean): RecordPut {
   const growth = isFirst ? 1 : 0;
   return { kind: 'put', keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key, value, growth };
 }

@@ -193,8 +193,6 @@ export class CommandStarter implements Waiter {
   #tryFastPath(): TakeResult {
     if (!this.#dependencies.takesPlain) return 'other';
     if (this.#nextCommand !== undefined || this.#isRejecting) return 'other';
-    // A batch knows no cutoff.
-    if (this.#session.issuer.cutoff !== undefined) return 'other';
     if (this.#session.listening !== undefined || this.#session.tracking !== undefined)
       return 'other';
     const found = this.#fastPath.take(this.#parser);

@@ -71,6 +71,7 @@ const FIRST_UNKNOWN_READ_BYTES = 8 * 1024 * 1024;
 
 export class ExpectedReplies implements PreparedReplies {
   readonly isForwarded = false;
+  readonly leaseCheck: { running: object | undefined } = { running: undefined };
   follows: OrderedBatch | undefined;
   /** The command that is being offered to the store. */
   command = COMMANDS[0] as PlainCommand;
@@ -218,8 +219,15 @@ export class ExpectedReplies implements PreparedReplies {
     const read = outcome as GetOutcome;
     countRead(server.counters, read.kind);
     const { property } = commandOfState(state);
-    if (property !== undefined) return propertyReply(property, read, this.#time);
-    return isKv ? readReply(store, session.keyspace, read) : valueReply(read);
+    if (property === undefined) {
+      return isKv ? readReply(store, session.keyspace, read) : valueReply(read);
+    }
+    try {
+      return propertyReply(property, read, this.#time);
+    } catch (error) {
+      // TYPE decodes the head of a collection, which may be of an unknown type.
+      return replyOfFailure(error, commandOfState(state), log);
+    }
   }
 
   /** Returns the writer for a KV.GET or KV.PUT reply. The receipt is appended later. */

@@ -2,10 +2,10 @@
 
 import { COLLECTION_TRAITS, type CollectionType } from '../../../../base/data-types.ts';
 import { hasExpired } from '../../../../base/expiry.ts';
-import { type CollectionPart, elementPart } from '../../../../parts/datatypes/collection-part.ts';
+import type { CollectionPart } from '../../../../parts/datatypes/collection-part.ts';
+import { mayPrintAs } from '../../../../parts/datatypes/json/float-types.ts';
 import { parseJson } from '../../../../parts/datatypes/json/parser.ts';
-import { printJson } from '../../../../parts/datatypes/json/printer.ts';
-import type { Json } from '../../../../parts/datatypes/json/value.ts';
+import { isEqual, type Json } from '../../../../parts/datatypes/json/value.ts';
 import { ContentDigest } from '../../../../server/export-format/content-digest.ts';
 import { isWrongType } from '../../../client/failure.ts';
 import {
@@ -103,14 +103,15 @@ async function compareString(send: Send, key: Buffer, wanted: MovedValue) {
 
 /**
  * The digests of a collection's values and of its fields' expiries. They leave out what Redis does
- * not always replicate: idle consumers, and the counters of reads and deliveries. They also ignore
- * the order of keys in a document, because Redis fills the place of a deleted key with the last.
+ * not always replicate: idle consumers, and the counters of reads and deliveries. A document is
+ * kept whole, for isSameDocument().
  */
 class Digests {
   readonly #type: CollectionType;
   readonly #values: ContentDigest;
   readonly #expiries = new ContentDigest('zset');
   readonly #untilMs: number;
+  #document: Json | undefined;
   readonly #toTrueExpiry: (storedMs: number) => number;
 
   constructor(type: CollectionType, untilMs: number, toTrueExpiry: (storedMs: number) => number) {
@@ -127,24 +128,30 @@ class Digests {
         if (expiresAt <= this.#untilMs) continue;
         this.#expiries.addAll([{ kind: 'member', member: part.field, score: expiresAt }]);
       }
-      if (part.kind === 'element' && this.#type === 'json') {
-        const sorted = printJson(withSortedKeys(parseJson(part.value)));
-        this.#values.addAll([elementPart(Buffer.from(sorted))]);
-      } else if (part.kind === 'group') this.#values.addAll([{ ...part, entriesRead: 0n }]);
+      if (part.kind === 'element' && this.#type === 'json') this.#document = parseJson(part.value);
+      else if (part.kind === 'group') this.#values.addAll([{ ...part, entriesRead: 0n }]);
       else if (part.kind === 'pending') this.#values.addAll([{ ...part, deliveries: 0 }]);
       else if (part.kind !== 'consumer') this.#values.addAll([part]);
     }
   }
 
+  /** `other` has the copy. */
   compare(other: Digests): Difference | undefined {
+    if (!isSameDocument(this.#document, other.#document)) return 'value';
     if (String(this.#values) !== String(other.#values)) return 'value';
     return String(this.#expiries) === String(other.#expiries) ? undefined : 'expiry';
   }
 }
 
-function withSortedKeys(value: Json): Json {
-  if (Array.isArray(value)) return value.map(withSortedKeys);
-  if (!(value instanceof Map)) return value;
-  const names = [...value.keys()].sort();
-  return new Map(names.map((name) => [name, withSortedKeys(value.get(name) as Json)]));
+/**
+ * Ignores the order of keys, because Redis fills the place of a deleted key with the last. A copy
+ * that has followed the commands may also have all digits of a float that Redis 8.8 has packed.
+ */
+function isSameDocument(original: Json | undefined, copy: Json | undefined): boolean {
+  if (original === undefined || copy === undefined) return original === copy;
+  const isSameScalar = (printed: Json, copied: Json) => {
+    if (Object.is(printed, copied)) return true;
+    return typeof printed === 'number' && typeof copied === 'number' && mayPrintAs(copied, printed);
+  };
+  return isEqual(original, copy, isSameScalar, { charge: () => undefined });
 }

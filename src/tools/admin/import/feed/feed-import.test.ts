@@ -39,7 +39,14 @@ async function setUp(t: TestContext) {
       yield format([{ follow: { ...HEADER, cursor: await savedCursor(), ...header } }, ...lines]);
     }
     const onLeftOut = (reason: string) => ok(false, reason);
-    const options = { server, keyspace: undefined, cursorFile, isMirror, onLeftOut };
+    const options = {
+      server,
+      keyspace: undefined,
+      cursorFile,
+      isMirror,
+      onLeftOut,
+      onNote: onLeftOut,
+    };
     await importFeed(input(), options).finally(() => server.close());
   };
   const run = (command: string) => call(redis.connection, ...command.split(' '));

@@ -4,6 +4,7 @@
 import { badOption, KvorumError } from '../../../../base/errors.ts';
 import { readCursorFile, writeCursorFile } from '../../entries/cursor-file.ts';
 import {
+  describeOmissions,
   type FeedHeader,
   type FeedLine,
   parseFeedLine,
@@ -21,6 +22,8 @@ export interface FeedImportOptions extends ChangeWriterOptions {
   readonly cursorFile: string | undefined;
   /** Whether keys that this import has not written may be deleted. */
   readonly isMirror: boolean;
+  /** Is told what the export has left out. */
+  readonly onNote: (text: string) => void;
 }
 
 interface ImportRun extends FeedImportOptions {
@@ -89,6 +92,7 @@ async function beginRun(header: FeedHeader, options: FeedImportOptions): Promise
       throw badOption(why, 'Nothing was written. With --mirror they are deleted before the copy.');
     }
   }
+  for (const note of describeOmissions(header)) options.onNote(note);
   const writer = new ChangeWriter(target, options);
   return { ...options, consumer: header.consumer, target, identity, writer };
 }

@@ -9,7 +9,7 @@ import { findDataHandler } from './aof-data-commands.ts';
 import { KEY_COMMANDS } from './aof-key-commands.ts';
 import { type Handler, LoggedCommand } from './logged-command.ts';
 import { ReplayedKeys } from './replayed-keys.ts';
-import { changesOnlyIndex, INDEXES_NOTE } from './source-indexes.ts';
+import { changesOnlyIndex, describeIndexChange } from './source-indexes.ts';
 import { adaptToVersion } from './source-version.ts';
 
 const HANDLERS: ReadonlyMap<string, Handler> = new Map(Object.entries(KEY_COMMANDS));
@@ -82,8 +82,10 @@ export class AofReplay {
     const handler = HANDLERS.get(name) ?? findDataHandler(command);
     if (handler) handler(command, this.#keys);
     else if (name === 'function') changeLibraries(this.#content, command);
-    else if (changesOnlyIndex(command)) this.#content.notes.add(INDEXES_NOTE);
-    else if (name.startsWith('ft.'))
+    else if (changesOnlyIndex(command)) {
+      const note = describeIndexChange(command);
+      if (note !== undefined) this.#content.notes.add(note);
+    } else if (name.startsWith('ft.'))
       this.#content.omissions.add('search command', command.bytes(0));
     else if (!WITHOUT_EFFECT.has(name)) {
       const what = `the command ${excerpt(command.bytes(0))}`;

@@ -82,3 +82,22 @@ test('an import learns what a feed may lack', async () => {
   match(`${(await read(`${START}{"keysp`)).tail}`, /the last change/);
   await rejects(read(formatHeader({ keysOnly: true })), /has no values/);
 });
+
+test('a feed is no complete copy once a user with only some keys has written to it', async () => {
+  const confined = formatHeader({ isConfined: true });
+  equal((await read(START + END)).gap, undefined);
+  match(`${(await read(confined + RESET + END)).gap}`, /no copy/);
+  match(`${(await read(START + confined + formatHeader() + END)).gap}`, /no copy/);
+  equal((await read(confined + RESET + START + END)).gap, undefined);
+});
+
+test('an import repeats what the export of a feed has left out', async (t) => {
+  const indexes = ['bikes', { base64: '/w==' }];
+  writeFileSync(path, formatHeader({ isConfined: true, indexes }));
+  const content = new SourceContent();
+  t.after(() => content.keys.close());
+  await readFileSource(path, content);
+  match([...content.notes].join(), /search indexes \(bikes, \\xff\).*only some keys of keyspace k/);
+  await rejects(read(formatHeader({ indexes: 'bikes' })), /not the first line/);
+  await rejects(read(formatHeader({ indexes: [1] })), /the name of an index is 1/);
+});

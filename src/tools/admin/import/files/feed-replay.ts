@@ -3,7 +3,12 @@
 
 import { badOption } from '../../../../base/errors.ts';
 import type { CollectionPiece } from '../../entries/entry.ts';
-import { isHeader, parseFeedLine, parseHeader } from '../../entries/feed-lines.ts';
+import {
+  describeOmissions,
+  isHeader,
+  parseFeedLine,
+  parseHeader,
+} from '../../entries/feed-lines.ts';
 import type { RawJsonObject } from '../../entries/json-splitter.ts';
 import { PieceJoiner } from '../../entries/piece-joiner.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
@@ -22,6 +27,8 @@ export class FeedReplay {
   /** The coverage of the keyspace that the current run follows. */
   #coverage: Coverage = { hasCopy: false, isCurrent: false };
   #prefix = '';
+  /** Whether the user of the current run may read only some keys. */
+  #isConfined = false;
   /** Holds a collection whose last piece has not arrived. */
   #joiner: PieceJoiner | undefined;
 
@@ -44,7 +51,7 @@ export class FeedReplay {
     } else if (line.kind === 'deleted') content.keys.delete(line.keyspace, line.key);
     else if (line.kind === 'reset') {
       content.keys.deleteByPrefix(line.keyspace, Buffer.from(this.#prefix));
-      this.#coverage.hasCopy ||= this.#prefix === '';
+      this.#coverage.hasCopy ||= this.#prefix === '' && !this.#isConfined;
     } else if (line.kind === 'end') this.#coverage.isCurrent = this.#prefix === '';
     this.#joiner = undefined;
   }
@@ -66,14 +73,18 @@ export class FeedReplay {
   }
 
   #beginRun(object: RawJsonObject, where: string): void {
-    const { keyspace, keysOnly, prefix = '' } = parseHeader(object, where);
+    const header = parseHeader(object, where);
+    const { keyspace, keysOnly, prefix = '', isConfined = false } = header;
     if (keysOnly) {
       throw badOption(`${where}: the export has no values`, 'Export again without --keys-only.');
     }
-    const hasCopy = this.#coverageByKeyspace.get(keyspace)?.hasCopy ?? false;
+    for (const note of describeOmissions(header)) this.#content.notes.add(note);
+    // A confined run passes over the changes of the other keys, so only a new copy has them.
+    const hasCopy = !isConfined && (this.#coverageByKeyspace.get(keyspace)?.hasCopy ?? false);
     this.#coverage = { hasCopy, isCurrent: false };
     this.#coverageByKeyspace.set(keyspace, this.#coverage);
     this.#prefix = prefix;
+    this.#isConfined = isConfined;
   }
 
   #join(piece: CollectionPiece, where: string) {

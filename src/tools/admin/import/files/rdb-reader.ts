@@ -8,6 +8,7 @@
 
 import { badBytes } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
+import { finish } from '../../../../parts/datatypes/steps.ts';
 import type { ByteInput, Reading } from '../../../../parts/rdb/byte-input.ts';
 import {
   KEY_METADATA,
@@ -145,7 +146,8 @@ class RdbReader {
       onPart: (part) => builder.add(part),
     });
     yield* other.read(input);
-    return input.obstacle === undefined ? builder.finish() : { misfit: OBSTACLES[input.obstacle] };
+    const obstacle = finish(input.finish());
+    return obstacle === undefined ? builder.finish() : { misfit: OBSTACLES[obstacle] };
   }
 
   *#readOpcode(opcode: number): Reading<void> {

@@ -2,9 +2,9 @@
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
+import { describeOmittedIndexes } from '../../entries/omitted-indexes.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import { AofReplay } from './aof-replay.ts';
-import { INDEXES_NOTE } from './source-indexes.ts';
 
 function replay(line: string) {
   const content = new SourceContent();
@@ -16,15 +16,21 @@ function replay(line: string) {
   }
 }
 
-test('a change of a definition gets a note, and does not stop the import', () => {
+test('a new definition gets a note with its name, and does not stop the import', () => {
   for (const line of [
     'FT.CREATE docs SCHEMA color TAG',
     'FT._CREATEIFNX docs SCHEMA color TAG',
     'FT._ALTERIFNX docs SCHEMA ADD size NUMERIC',
-    'FT._DROPINDEXIFX docs _FORCEKEEPDOCS',
-    'FT.DROP docs KEEPDOCS',
+    'FT.ALIASADD latest docs',
   ]) {
-    deepEqual(replay(line), { notes: [INDEXES_NOTE], omissionCount: 0 }, line);
+    const notes = [describeOmittedIndexes('The source', [Buffer.from('docs')])];
+    deepEqual(replay(line), { notes, omissionCount: 0 }, line);
+  }
+});
+
+test('the removal of a definition leaves nothing to copy', () => {
+  for (const line of ['FT._DROPINDEXIFX docs _FORCEKEEPDOCS', 'FT.DROP docs KEEPDOCS']) {
+    deepEqual(replay(line), { notes: [], omissionCount: 0 }, line);
   }
 });
 

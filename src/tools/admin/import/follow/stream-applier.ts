@@ -7,7 +7,7 @@
 import { hasCode } from '../../../../base/errors.ts';
 import { changeLibraries } from '../files/aof-replay.ts';
 import type { LoggedCommand } from '../files/logged-command.ts';
-import { changesOnlyIndex, INDEXES_NOTE } from '../files/source-indexes.ts';
+import { changesOnlyIndex, describeIndexChange } from '../files/source-indexes.ts';
 import { adaptToVersion } from '../files/source-version.ts';
 import type { SlotRange } from '../live/source-cluster.ts';
 import { SPLIT_NOTE } from './batch-writer.ts';
@@ -105,7 +105,8 @@ export class StreamApplier {
       const keyspace = claims.keyspaceOf(database);
       if (keyspace === undefined) continue;
       if (changesOnlyIndex(command)) {
-        this.#onNote(INDEXES_NOTE);
+        const note = describeIndexChange(command);
+        if (note !== undefined) this.#onNote(note);
         continue;
       }
       if (!target.has(keyspace)) await this.#claim(keyspace);

@@ -79,6 +79,17 @@ it(
   },
 );
 
+it('the indexes of a source are named, or reported as unknown', requires('redis8'), async (t) => {
+  // This build has no search module. TIME also takes no arguments, and returns a list of strings.
+  const source = await TestSource.start('redis8', '--rename-command', 'TIME', 'FT._LIST');
+  t.after(() => source.stop());
+  await source.runAll(['ACL SETUSER u on >p ~* +@read +info +multi +exec']);
+  const readNotes = async (url: string) => [...(await read(url)).content.notes].join();
+  assert.match(await readNotes(source.url), /Database 0 .* has search indexes \(\d+, \d+\)/);
+  const refused = await readNotes(source.url.replace('//', '//u:p@'));
+  assert.match(refused, /may have search indexes, but FT._LIST has failed \(NOPERM/);
+});
+
 for (const tool of ['redis7', 'redis8'] as const) {
   it(`collections of ${tool} are read in pages if DUMP is denied`, requires(tool), async (t) => {
     const source = await TestSource.start(tool);

@@ -21,9 +21,9 @@ import {
   UNREAD_MESSAGES_NOTE,
 } from '../../entries/collection-reader.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from '../../entries/entry.ts';
+import { describeOmittedIndexes, describeUnlistedIndexes } from '../../entries/omitted-indexes.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { StagingBuilder } from '../../entries/staged-collections.ts';
-import { INDEXES_NOTE } from '../files/source-indexes.ts';
 import { readLayout } from './source-cluster.ts';
 import { type Command, infoField, refusal, type Shard, SourceServers } from './source-servers.ts';
 import type { SourceUrl } from './source-url.ts';
@@ -128,9 +128,11 @@ class LiveReader {
       this.#hasAbsoluteExpiry = Number.parseInt(infoField(info, 'redis_version') ?? '', 10) >= 7;
       if (which === 'all' && infoField(info, 'number_of_libraries') !== '0')
         await this.#readLibraries(address);
-      if (which === 'all' && /^module:name=search,/m.test(info)) await this.#noteIndexes(address);
       const { database: chosen } = this.#content;
       const used = [...info.matchAll(/^db(\d+):/gm)].map(([, number = '']) => number);
+      // An index may exist before its first document, in a database that INFO does not show.
+      const searched = chosen === undefined ? new Set(['0', ...used]) : [chosen];
+      for (const database of searched) await this.#noteIndexes({ address, database });
       for (const database of chosen === undefined ? used : [chosen]) {
         await this.#readShard({ address, database }, which);
       }
@@ -165,9 +167,17 @@ class LiveReader {
     this.#content.notes.add(`${address} is a replica of ${primary}, and may lag behind it.`);
   }
 
-  async #noteIndexes(address: Address): Promise<void> {
-    const names = await this.#servers.send({ address, database: '0' }, 'FT._LIST');
-    if (Array.isArray(names) && names.length > 0) this.#content.notes.add(INDEXES_NOTE);
+  /** Asks every server, because a managed service may have search without listing a module. */
+  async #noteIndexes(shard: Shard): Promise<void> {
+    const { notes } = this.#content;
+    const reply = await this.#servers.send(shard, 'FT._LIST');
+    if (reply instanceof ReplyError && !/unknown command/i.test(reply.text)) {
+      notes.add(describeUnlistedIndexes('The source', reply.text));
+    } else if (Array.isArray(reply) && reply.length > 0) {
+      const names = (reply as (Buffer | string)[]).map((name) => Buffer.from(name));
+      const place = `Database ${shard.database} of the source`;
+      notes.add(describeOmittedIndexes(place, names.toSorted(Buffer.compare)));
+    }
   }
 
   async #readLibraries(address: Address): Promise<void> {

@@ -109,7 +109,7 @@ test('a node of the previous release may join only until the upgrade is finished
   equal((await join(OLDEST_RELEASE)).kind, 'decided');
   await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.5.0/ });
   await s.upgrade('n2');
-  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.6.0/ });
+  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.7.0/ });
 });
 
 test('a peer gets no reply while its release is too old', async () => {
@@ -127,5 +127,5 @@ test('a peer gets no reply while its release is too old', async () => {
   deepEqual(replyCounts, [1, 0, 1]);
   const [condition] = cluster.node('n1')!.conditions();
   match(condition?.problem ?? '', /cannot reach n3 .* release that is too old/);
-  match(JSON.stringify(world.logLines()), /Start it with release 0.6.0/);
+  match(JSON.stringify(world.logLines()), /Start it with release 0.7.0/);
 });

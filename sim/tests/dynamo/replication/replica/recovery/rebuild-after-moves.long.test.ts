@@ -35,6 +35,7 @@ async function startGrownCluster({ number }: Keyspace) {
           if (told.isUntold && Buffer.from(frame).includes(TOPOLOGY_FRAME_MARKER)) return;
           endpoint.send(to, frame, channel);
         },
+        connect: (...which) => endpoint.connect(...which),
         reconnect: (...which) => endpoint.reconnect(...which),
         close: () => endpoint.close(),
       };

@@ -1,0 +1,75 @@
+// Writes and replicates the tombstone of an evicted key (eviction/evict-key.ts). It needs a
+// majority of the live replicas, and is never repeated, because any other write must win over it.
+
+import type { StoredObject } from '../../causality/stored-object.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { majority } from '../../protocol/consistency-level.ts';
+import { fromAny } from '../../protocol/quorum-requirement.ts';
+import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
+import { PutVerdicts } from '../quorum/put-verdicts.ts';
+import { ReplicatedWrite } from '../quorum/replicated-write.ts';
+import type { StoreBatches } from '../quorum/store-batches.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { LocallyAppliedWrite } from '../replica/write-builder.ts';
+
+interface EvictionDependencies {
+  readonly context: ReplicationContext;
+  readonly ownDisk: DeadlineSweep;
+  readonly batches: StoreBatches;
+}
+
+export type MayEvict = (object: StoredObject) => boolean;
+
+/** The local tombstone of an eviction. Its receiver must call replicate(). */
+export interface Tombstone {
+  readonly object: Buffer;
+  /**
+   * Sends the tombstone to the other replicas in a batch. Resolves with false if a replica knew a
+   * write that this node was missing: a newer value, or an earlier eviction of the key.
+   */
+  replicate(): Promise<boolean>;
+}
+
+/**
+ * Writes the local tombstone if `mayEvict` accepts the current copy, and otherwise resolves with
+ * undefined. Rejects with the errors of Engine.write.
+ */
+export async function writeEviction(
+  dependencies: EvictionDependencies,
+  at: KeyAt,
+  mayEvict: MayEvict,
+): Promise<Tombstone | undefined> {
+  const { replica, view } = dependencies.context;
+  const keyspace = view.keyspace(at.keyspace, at.slot);
+  const { promise: replicated, resolve } = Promise.withResolvers<undefined>();
+  const applied = await replica.evict(keyspace, at, { mayEvict, replicated });
+  if (applied === undefined) return undefined;
+  const replicate = () => sendEviction(dependencies, at, applied).finally(() => resolve(undefined));
+  return { object: applied.object, replicate };
+}
+
+async function sendEviction(
+  { batches, context, ownDisk }: EvictionDependencies,
+  at: KeyAt,
+  applied: LocallyAppliedWrite,
+): Promise<boolean> {
+  const { clock, requestMs, view } = context;
+  const keyspace = view.keyspace(at.keyspace, at.slot);
+  const holders = view.holders(keyspace, at.slot);
+  // The slot has migrated away while the copy was being read from disk.
+  if (!holders.includes(view.self)) return false;
+  const verdicts = new PutVerdicts([], []);
+  const write = new ReplicatedWrite(context, applied, {
+    keyspace,
+    at,
+    slot: at.slot,
+    holders,
+    own: view.self,
+    ownDisk,
+    batches,
+    need: fromAny(majority(holders.filter((member) => view.isAlive(member)).length)),
+    deadlineMs: clock.monotonicMs() + requestMs,
+    firstAttempt: { verdicts, repeat: async (written) => written },
+  });
+  return (await write.run()).kind !== 'ok' || verdicts.missed.length === 0;
+}

@@ -1,0 +1,62 @@
+// Finds the earliest release that can read what a backup contains. A node of an earlier release
+// would store a key that it cannot read, or leave out an index.
+
+import {
+  isSingleValueType,
+  SINGLE_VALUE_TRAITS,
+  SINGLE_VALUE_TYPES,
+} from '../../../base/data-types.ts';
+import type { Glob } from '../../../base/glob.ts';
+import { SEARCH_RELEASE } from '../../../base/release.ts';
+import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
+import { listSavedHeads } from '../../../cluster/node/backup-format.ts';
+import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import type { Definitions } from '../../../server/api/maintenance.ts';
+import type { BackupStore } from './backup-store.ts';
+import { LayerReader } from './layer-reader.ts';
+import type { StoredPart } from './slot-file.ts';
+
+/** Earlier releases are not told apart. */
+export const BASE_RELEASE = 5;
+
+/** The latest release whose manifests do not name the release that they need. */
+export const UNNAMED_RELEASE_MAX = 6;
+
+/** No key needs a later release. */
+export const NEWEST_TYPE_RELEASE = Math.max(
+  ...SINGLE_VALUE_TYPES.map((type) => SINGLE_VALUE_TRAITS[type].release),
+);
+
+/** Counts only the keys that match. Throws BAD_BYTES, also for a type of a later release. */
+export function findReleaseOfPart(part: SlotPart, match?: Glob): number {
+  let release = BASE_RELEASE;
+  for (const { key, head } of listSavedHeads(part)) {
+    if (match?.matches(key) === false) continue;
+    const type = typeOfValue(head);
+    if (isSingleValueType(type)) release = Math.max(release, SINGLE_VALUE_TRAITS[type].release);
+  }
+  return release;
+}
+
+/** Reads a file that no manifest has described. Rejects with CORRUPTION or BAD_BYTES. */
+export async function findReleaseOfFile(
+  store: BackupStore,
+  parts: readonly StoredPart[],
+): Promise<number> {
+  let release = BASE_RELEASE;
+  for (const own of Map.groupBy(parts, ({ keyspace }) => keyspace).values()) {
+    const reader = new LayerReader(
+      store,
+      Map.groupBy(own, ({ slot }) => slot),
+    );
+    for (const part of own) {
+      release = Math.max(release, findReleaseOfPart(await reader.readPart(part)));
+      if (release === NEWEST_TYPE_RELEASE) return release;
+    }
+  }
+  return release;
+}
+
+export function findReleaseOfDefinitions({ indexes = [] }: Definitions): number {
+  return indexes.length > 0 ? SEARCH_RELEASE : BASE_RELEASE;
+}
