@@ -73,6 +73,9 @@ export const FIRST_COPY_RELEASE = 7;
 /** The first release whose `local-quorum` can spare one of two copies (quorum-requirement.ts). */
 export const LOCAL_SPARE_RELEASE = 7;
 
+/** The first release with active-active keyspaces (dynamo/protocol/keyspace.ts). */
+export const ACTIVE_ACTIVE_RELEASE = 7;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

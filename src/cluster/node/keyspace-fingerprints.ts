@@ -149,6 +149,7 @@ function fingerprintOf({ copies = {}, merge, limits, ...keyspace }: Keyspace): n
     ...(isLinearizable ? ['linearizable'] : []),
     ...(partition === 'auto' ? [] : [`partition ${partition}`]),
     ...(keyspace.order === 'key' ? ['order key'] : []),
+    ...(keyspace.isActiveActive ? ['active-active'] : []),
   ];
   return crc32(Buffer.from(JSON.stringify([...coreSettings, ...otherSettings, ...added])));
 }

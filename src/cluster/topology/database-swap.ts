@@ -12,6 +12,7 @@ import {
   databaseOf,
   findKeyspace,
   findKeyspaceByNumber,
+  haveSameConsistency,
   haveSameQuorums,
   isBuiltInSiblings,
   type Keyspace,
@@ -35,7 +36,7 @@ export function findSwappable(
     isBuiltInSiblings(each) && each.merge === undefined ? 'latest' : each.conflictRule;
   const [option] =
     Object.entries({
-      consistency: a.isLinearizable !== b.isLinearizable,
+      consistency: !haveSameConsistency(a, b),
       'N, R or W': !haveSameQuorums(a, b),
       'conflict rule': ruleOf(a) !== ruleOf(b) || a.merge?.name !== b.merge?.name,
       quorum: a.isSloppy !== b.isSloppy,

@@ -40,6 +40,7 @@ const isRecord = shaped({
     conflictRule: oneOf(['latest', 'siblings', 'merge']),
     merge: optional(shaped({ name: isText, module: optional(isText), limitMs: isCount })),
     isLinearizable: isFlag,
+    isActiveActive: optional(oneOf([true])),
     isSloppy: isFlag,
     isDropped: optional(isFlag),
     durability: oneOf(['fsync', 'interval']),

@@ -15,6 +15,8 @@ import {
   databaseOf,
   findKeyspace,
   findKeyspaceByNumber,
+  hasFixedLevels,
+  haveSameConsistency,
   haveSameQuorums,
   isBuiltInSiblings,
   isPlainDatabase,
@@ -83,7 +85,7 @@ function whyTaken({ configured, definitions }: PlacedTopology, number: number): 
 export function withKeyspace(topology: PlacedTopology, keyspace: Keyspace): AgreedTopology {
   const { configured, definitions, epoch } = topology;
   const known = configured.find(({ number }) => number === keyspace.number);
-  const isSame = known?.name === keyspace.name && known.isLinearizable === keyspace.isLinearizable;
+  const isSame = known?.name === keyspace.name && haveSameConsistency(known, keyspace);
   const since = isSame ? (findRecord(definitions, keyspace.number)?.since ?? 0) : epoch + 1;
   let next = withRecord(withNextEpoch(topology), { keyspace, since }, known);
   for (const each of findDependents(configured, keyspace)) {
@@ -98,7 +100,7 @@ export function findDependents(configured: readonly Keyspace[], keyspace: Keyspa
   const first = findKeyspace(configured, '0');
   if (keyspace.number !== first.number || haveSameQuorums(first, keyspace)) return [];
   return configured.filter((each) => {
-    const isBuiltIn = isBuiltInSiblings(each) && !each.isLinearizable;
+    const isBuiltIn = isBuiltInSiblings(each) && !hasFixedLevels(each);
     return isPlainDatabase(each) || (isBuiltIn && haveSameQuorums(each, first));
   });
 }

@@ -80,6 +80,11 @@ export interface Keyspace {
    * Then the rule is `latest`, and R and W are more than half of all copies.
    */
   readonly isLinearizable: boolean;
+  /**
+   * Whether each data center serves the mergeable commands by itself, without the log. Then R and W
+   * are `local-quorum`, the rule is `latest`, and the order is `key`. Absent in other keyspaces.
+   */
+  readonly isActiveActive?: boolean | undefined;
   /** Whether fallbacks replace absent primaries; if not, enough primaries must be alive. */
   readonly isSloppy: boolean;
   readonly durability: Durability;
@@ -208,9 +213,29 @@ export const PRESETS = {
   eventual: (n: number) => ({ n, r: 1, w: 1 }),
   'local-quorum': (n: number) => ({ n, r: 'local-quorum', w: 'local-quorum' }),
   'each-quorum': (n: number) => ({ n, r: 'local-quorum', w: 'each-quorum' }),
+  'active-active': (n: number) => ({ n, r: 'local-quorum', w: 'local-quorum' }),
 } as const satisfies Record<string, (n: number) => Pick<Keyspace, 'n' | 'r' | 'w'>>;
 
 export type Preset = keyof typeof PRESETS;
+
+/** Everything that the preset `active-active` implies. */
+export const ACTIVE_ACTIVE = {
+  r: 'local-quorum',
+  w: 'local-quorum',
+  conflictRule: 'latest',
+  order: 'key',
+  isActiveActive: true,
+} as const satisfies Partial<Keyspace>;
+
+/** Whether R and W are part of the keyspace's guarantees, so that no other change may set them. */
+export function hasFixedLevels({ isActiveActive = false, isLinearizable }: Keyspace): boolean {
+  return isLinearizable || isActiveActive;
+}
+
+/** Whether two definitions agree on being linearizable and on being active-active. */
+export function haveSameConsistency(one: Keyspace, other: Keyspace): boolean {
+  return one.isLinearizable === other.isLinearizable && one.isActiveActive === other.isActiveActive;
+}
 
 export const DEFAULT_KEYSPACE: Keyspace = {
   number: 0 as KeyspaceNumber,

@@ -18,7 +18,8 @@ export const NewDataCenterBody = exactObject({
   ),
   preset: optional(
     Type.Enum(['quorum', 'local-quorum', 'each-quorum'], {
-      description: 'Sets R and W of those keyspaces, unless they are linearizable.',
+      description:
+        'Sets R and W of those keyspaces, unless they are linearizable or active-active.',
     }),
   ),
 });

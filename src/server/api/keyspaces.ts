@@ -24,6 +24,9 @@ const KeyspaceResponse = Type.Object({
   isLinearizable: boolean(
     'Whether each request takes effect at a single point in time for all clients.',
   ),
+  isActiveActive: optional(
+    boolean('Present if each data center serves the mergeable commands by itself.'),
+  ),
   isSloppy: boolean('Whether fallbacks substitute for unreachable nodes.'),
   conflictRule: ConflictRule,
   merge: optional(

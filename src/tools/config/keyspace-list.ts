@@ -8,6 +8,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import { BUILT_IN_FUNCTIONS } from '../../dynamo/merge/built-in-functions.ts';
 import { LIMIT_MS_DEFAULT, type MergeRule } from '../../dynamo/merge/merge-function.ts';
 import {
+  ACTIVE_ACTIVE,
   COPIES_MAX,
   type Copies,
   DATABASES,
@@ -102,6 +103,7 @@ export function parseKeyspace(table: KeyspaceTable, path: string, where: Where):
     copies,
     conflicts,
     consistency: _,
+    preset: __,
     sizeLimit,
     ...others
   } = allOf({
@@ -115,6 +117,7 @@ export function parseKeyspace(table: KeyspaceTable, path: string, where: Where):
     limits: () => parseLimits(table, parseReplication(table, where).n, where),
     sizeLimit: () => sizeLimitOf(table, where),
     consistency: () => refuseForLinearizable(table, where),
+    preset: () => refuseForActiveActive(table, where),
   });
   const isLinearizable = table.consistency === 'linearizable';
   return {
@@ -128,6 +131,7 @@ export function parseKeyspace(table: KeyspaceTable, path: string, where: Where):
     isLinearizable,
     isSloppy: !isLinearizable && (table.quorum ?? 'sloppy') === 'sloppy',
     durability: table.durability ?? DEFAULT_KEYSPACE.durability,
+    ...(table.preset === 'active-active' && ACTIVE_ACTIVE),
   };
 }
 
@@ -150,6 +154,25 @@ function refuseForLinearizable(table: KeyspaceTable, where: Where): void {
     if (weaker[key] === undefined) return;
     const why = `${where(key)} has ${key} = "${weaker[key]}" and consistency = "linearizable"`;
     throw badOption(why, `Remove ${key}: every request needs a durable majority of the replicas.`);
+  });
+}
+
+/** Rejects settings that contradict what the preset `active-active` implies. */
+function refuseForActiveActive(table: KeyspaceTable, where: Where): void {
+  if (table.preset !== 'active-active') return;
+  const { conflictRule, order, r, w } = ACTIVE_ACTIVE;
+  const implied = {
+    r: [r, 'a read waits for a majority of its own data center'],
+    w: [w, 'a write waits for a majority of its own data center'],
+    order: [order, 'an order across keys would need the other data centers'],
+    'conflict-rule': [conflictRule, 'the preset has its own rules for conflicts'],
+    merge: [undefined, 'the preset has its own rules for conflicts'],
+  } as const;
+  eachOf(Object.keys(implied) as (keyof typeof implied)[], (key) => {
+    const [value, reason] = implied[key];
+    if (table[key] === undefined || table[key] === value) return;
+    const why = `${where(key)} has ${key} = "${table[key]}" and preset = "active-active"`;
+    throw badOption(why, `Remove ${key}, or choose another preset: ${reason}.`);
   });
 }
 

@@ -50,6 +50,7 @@ export function optionsOf(keyspace: Keyspace): KeyspaceOptions {
   return {
     n: copies,
     consistency: keyspace.isLinearizable ? 'linearizable' : 'eventual',
+    ...(keyspace.isActiveActive && { preset: 'active-active' }),
     ...(!keyspace.isLinearizable && eventual),
     partition: keyspace.partition ?? 'auto',
     // The default is left out, because release 0.2.0 refuses an option that it does not know.
@@ -90,7 +91,10 @@ function keptOptions(current: Keyspace, changes: KeyspaceOptions): KeyspaceOptio
   if (changes.merge !== undefined) omit('conflict-rule');
   if ((changes['conflict-rule'] ?? 'merge') !== 'merge') omit('merge', 'merge-limit');
   if (parseRedisSize(String(changes.maxmemory)) === 0) omit(...SIZE_LIMIT_SETTINGS);
+  if (changes.preset === 'active-active') omit('conflict-rule', 'merge', 'merge-limit');
+  else if (changes.preset !== undefined && current.isActiveActive) omit('order');
   if ((changes.consistency ?? kept.consistency) === 'linearizable') {
+    if (current.isActiveActive) omit('preset', 'order');
     omit('r', 'w', 'quorum', 'durability', 'conflict-rule', 'merge', 'merge-limit');
   } else if (changes.preset !== undefined) omit('r', 'w');
   else if (changes.n !== undefined) Object.assign(kept, scaledLevels(current, changes));

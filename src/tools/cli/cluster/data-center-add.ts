@@ -29,7 +29,10 @@ interface AddFlags extends DataCenterFlags {
 
 export function defineAdd(parent: Command): void {
   const command = parent.command('add').description('add a data center whose nodes have joined');
-  const preset = new Option('--preset <name>', 'sets R and W, except in linearizable keyspaces');
+  const preset = new Option(
+    '--preset <name>',
+    'sets R and W, except in linearizable and active-active keyspaces',
+  );
   addChangeOptions(command)
     .argument('<name>', 'the name that its nodes have in --dc')
     .option('--copies <n>', 'copies of each key in the data center', parseCopies)

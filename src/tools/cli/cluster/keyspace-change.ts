@@ -31,7 +31,7 @@ import { addWaitOptions, CHANGE_TIMEOUT, pollWithProgress } from './migration-wa
 const OPTIONS: readonly (readonly [string, string, string, (readonly string[])?])[] = [
   ['consistency', 'model', 'linearizable is safe for locks', ['eventual', 'linearizable']],
   ['copies', 'n', 'copies of each key, in total or by data center: 5, or east=3,west=2'],
-  ['preset', 'name', 'sets R and W', Object.keys(PRESETS)],
+  ['preset', 'name', 'sets R and W; active-active also merges writes', Object.keys(PRESETS)],
   ['r', 'level', 'responses that a read waits for'],
   ['w', 'level', 'copies that a write waits for'],
   ['quorum', 'mode', 'whether fallback nodes count', ['sloppy', 'strict']],

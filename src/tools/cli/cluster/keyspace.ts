@@ -101,7 +101,7 @@ function describe(keyspace: Keyspace): string {
     `Copies:      N=${formatCopies({ n, copies })}, on distinct hosts`,
     `Consistency: a read waits for R=${r}, a write for W=${w}`,
     `Quorum:      ${QUORUMS[quorumModeOf(rules)]}`,
-    `Conflicts:   ${formatConflictRule(rules)}`,
+    `Conflicts:   ${rules.isActiveActive ? ACTIVE_ACTIVE_CONFLICTS : formatConflictRule(rules)}`,
     `Durability:  ${DURABILITIES[rules.durability]}`,
     `Partition:   ${PARTITIONS[rules.partition ?? 'auto']}`,
     `Order:       ${ORDERS[rules.order ?? 'connection']}`,
@@ -132,6 +132,9 @@ function quorumModeOf({ isLinearizable, isSloppy }: Pick<Keyspace, 'isLinearizab
   if (isLinearizable) return 'linearizable';
   return isSloppy ? 'sloppy' : 'strict';
 }
+
+const ACTIVE_ACTIVE_CONFLICTS =
+  'active-active: each data center writes by itself, and elements and increments merge';
 
 const QUORUMS = {
   linearizable: 'linearizable: each request takes effect at a single point in time',

@@ -73,7 +73,7 @@ Examples:
       number = 0
       name = "default"
       preset = "quorum"            # N=3 R=2 W=2; or fast-write, fast-read, eventual,
-      #                            # local-quorum, each-quorum (R local-quorum)
+      #                            # local-quorum, each-quorum (R local-quorum), active-active
       # n = { east = 3, west = 2 } # replicas per data center
       # w = "each-quorum"          # or r: a number, or one, quorum, local-quorum, each-quorum, all
       conflict-rule = "latest"     # or siblings: concurrent values are all kept

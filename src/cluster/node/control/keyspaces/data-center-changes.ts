@@ -9,6 +9,7 @@ import {
   asDatabase,
   type Copies,
   findKeyspace,
+  hasFixedLevels,
   haveSameQuorums,
   isBuiltInSiblings,
   isPlainDatabase,
@@ -49,7 +50,7 @@ export interface NewDataCenter {
   readonly copies?: number | undefined;
   /** The names or numbers of the keyspaces that get copies; all by default. */
   readonly keyspaces?: readonly string[] | undefined;
-  /** Sets R and W of those keyspaces, unless they are linearizable. */
+  /** Sets R and W of those keyspaces, unless they are linearizable or active-active. */
   readonly preset?: Preset | undefined;
 }
 
@@ -159,7 +160,7 @@ function defineForAddition(
   const chosen = keyspaces?.map((each) => findNamed(topology, each));
   const isChosen = (keyspace: Keyspace) => chosen?.includes(keyspace) ?? true;
   const defineChosen = (keyspace: Keyspace): Keyspace => {
-    const preset = keyspace.isLinearizable ? undefined : wanted.preset;
+    const preset = hasFixedLevels(keyspace) ? undefined : wanted.preset;
     const isSpread = keyspace.copies === undefined && others.length > 1;
     if (isSpread && wanted.copies === undefined && preset === undefined) return keyspace;
     const counts = confineKeyspace(keyspace, elsewhere).copies as Copies;
@@ -227,7 +228,7 @@ function defineAll(
   const defined = others.map((keyspace) => {
     if (!isChosen(keyspace)) return keyspace;
     const isFollowing = isBuiltInSiblings(keyspace) && haveSameQuorums(keyspace, known);
-    const isDependent = isFollowing && isChosen(known) && !keyspace.isLinearizable;
+    const isDependent = isFollowing && isChosen(known) && !hasFixedLevels(keyspace);
     return isDependent ? { ...keyspace, ...quorumsOf(first) } : define(keyspace);
   });
   return [first, ...defined];

@@ -2,9 +2,11 @@
 //
 //   copies, R, W                               safe through a migration; fewer copies are confirmed
 //   consistency, conflict rule to `latest`     only while the keyspace has no keys
+//   to or from active-active                   likewise, and after the upgrade of all members
 //   everything else                            safe at once, because it applies to later requests
 
 import { KvorumError } from '../../../../base/errors.ts';
+import { ACTIVE_ACTIVE_RELEASE, formatRelease } from '../../../../base/release.ts';
 import {
   databaseOf,
   isPlainDatabase,
@@ -28,6 +30,13 @@ export function describeUnsafeChange(
       : 'it must stay linearizable: a lock that is held could get a second owner';
     return {
       why,
+      fix: fix('create another keyspace and copy them: kvorum export, kvorum import.'),
+    };
+  }
+  if (before.isActiveActive !== after.isActiveActive) {
+    const change = after.isActiveActive ? 'cannot become' : 'must stay';
+    return {
+      why: `it ${change} active-active: such a keyspace stores its collections in another form`,
       fix: fix('create another keyspace and copy them: kvorum export, kvorum import.'),
     };
   }
@@ -55,6 +64,13 @@ export function refuseTooFewHosts(
   const why = `${n} copies of "${name}" need ${n} hosts, and the cluster has ${hosts}`;
   const fix = 'Nothing was changed. Add nodes first (kvorum start --join), each on its own host.';
   throw new KvorumError('PLACEMENT_IMPOSSIBLE', why, fix);
+}
+
+/** Throws NOT_UPGRADED if the members of `release` could not serve the keyspace. */
+export function refuseBeforeUpgrade({ isActiveActive }: Keyspace, release: number): void {
+  if (!isActiveActive || release >= ACTIVE_ACTIVE_RELEASE) return;
+  const why = `active-active needs release ${formatRelease(ACTIVE_ACTIVE_RELEASE)} on all nodes`;
+  throw new KvorumError('NOT_UPGRADED', why, 'Nothing was changed. Upgrade the remaining nodes.');
 }
 
 interface Circumstances {
