@@ -160,6 +160,8 @@ export interface Engine extends Reader {
    * in a value file, `found` then has only that prefix, and `found.omittedBytes` counts the rest.
    */
   peekPrefix(key: KeySpan, found: StoredSpan): PeekResult;
+  /** Like peek(), but asks no table. After 'on-disk', all writes of the key are durable. */
+  peekMemory(key: KeySpan, found: StoredSpan): PeekResult;
   /**
    * Starts to load the table blocks that peek() needs for the key, but not a large value. Returns
    * false if there is nothing to wait for. Otherwise calls `onLoaded` once, never synchronously,

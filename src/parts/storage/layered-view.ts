@@ -110,14 +110,23 @@ export class LayeredView implements Reader {
 
   /** Looks up a key in memory without copying; see Engine.peek and Engine.peekPrefix. */
   peek(key: KeySpan, found: StoredSpan, isPrefixEnough = false): PeekResult {
-    const after = this.#drops.sequenceAt(key);
+    const peeked = this.peekMemory(key, found);
+    if (peeked !== 'on-disk') return peeked;
+    found.isInTable = true;
+    return this.#peekTables(key, this.#drops.sequenceAt(key), found, isPrefixEnough);
+  }
+
+  /** Looks up a key in the memtables only; see Engine.peekMemory. */
+  peekMemory(key: KeySpan, found: StoredSpan): PeekResult {
+    found.omittedBytes = 0;
+    found.isInTable = false;
     const hash = this.#inMemory[0]?.hashOf(key);
     for (let index = 0; index < this.#inMemory.length; index++) {
       const kind = this.#inMemory[index]!.peek(key, found, hash);
-      if (kind !== undefined) return isVisible(kind, found.sequence, after) ? 'found' : 'absent';
+      if (kind === undefined) continue;
+      return isVisible(kind, found.sequence, this.#drops.sequenceAt(key)) ? 'found' : 'absent';
     }
-    if (this.tables.all.length === 0) return 'absent';
-    return this.#peekTables(key, after, found, isPrefixEnough);
+    return this.tables.all.length === 0 ? 'absent' : 'on-disk';
   }
 
   /** Loads the table blocks of a key into the cache; see Engine.load. */

@@ -396,8 +396,11 @@ export class LogStructuredEngine implements Engine {
   }
 
   peekPrefix(key: KeySpan, found: StoredSpan): PeekResult {
-    found.omittedBytes = 0;
     return this.#view.peek(key, found, true);
+  }
+
+  peekMemory(key: KeySpan, found: StoredSpan): PeekResult {
+    return this.#view.peekMemory(key, found);
   }
 
   load(key: KeySpan, onLoaded: () => void): boolean {

@@ -32,6 +32,8 @@ export class StoredSpan extends ByteSpan {
   sequence = 0;
   /** Number of bytes of the value that follow the span. Only Engine.peekPrefix() sets it. */
   omittedBytes = 0;
+  /** Whether the value was found in a table, and not in a memtable. */
+  isInTable = false;
 }
 
 /** The newest entry that a memtable or table has for a key. */
