@@ -222,6 +222,8 @@ export type Rewind = () => Promise<void> | undefined;
 
 /** What a command needs to read collections, on the leader or without it (replica-reads.ts). */
 export interface KeyView {
+  /** A view that only reads need not know it. */
+  readonly keyspace?: Keyspace;
   /** Cluster time in milliseconds since 1970. It does not advance during the run. */
   readonly nowMs: number;
   readonly heads: Pick<HeadCache, 'get' | 'set'>;
@@ -236,6 +238,8 @@ export interface KeyView {
  */
 export interface Execution extends KeyView {
   readonly keyspace: Keyspace;
+  /** Whether the run has one key and no leader (objects/direct-execution.ts). It cannot pause. */
+  readonly isDirect?: boolean;
   /**
    * Whether a key had to be read from disk and was reported as missing instead. The run is then
    * discarded, and repeated when all such keys are loaded, so the runner may return early.

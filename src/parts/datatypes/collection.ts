@@ -3,6 +3,7 @@
 // meaning.
 
 import { COLLECTION_TRAITS, type CollectionType, forSingleValues } from '../../base/data-types.ts';
+import type { ElementEdits } from './element-edits.ts';
 import {
   decodeHead,
   type Encoding,
@@ -33,6 +34,8 @@ export class Collection implements TreePages {
   metadata: Buffer;
   /** Set while a hash has expiring fields, which are in two further trees. Replace it too. */
   expiries: FieldExpiries | undefined;
+  /** If set, a hash, set or sorted set records here what is done to its elements. */
+  edits: ElementEdits | undefined;
   readonly #pages: Pages;
   #changes: PageChanges | undefined;
   /** A tree is opened at its first use. Most commands use one, and need no array. */
@@ -87,6 +90,7 @@ export class Collection implements TreePages {
   /** Whether anything has changed since the collection was created, opened or saved. */
   get isChanged(): boolean {
     if (this.#isTouched || this.#changes !== undefined) return true;
+    if (this.edits !== undefined && this.edits.edits.length > 0) return true;
     const { encoding, expiries, metadata } = this.#saved;
     return this.encoding !== encoding || this.expiries !== expiries || this.metadata !== metadata;
   }

@@ -15,6 +15,7 @@ import {
   withoutHash,
 } from './tree/hashed-tree.ts';
 import { type Cell, type Entry, NO_BYTES } from './tree/node.ts';
+import { PAGE_SIZES } from './tree/pages.ts';
 import { type CellReader, entryAt, type Tree } from './tree/tree.ts';
 
 /** A sequence that needs pages is searched through all of them, so it has at most this length. */
@@ -49,9 +50,9 @@ export class Dictionary {
     const found = this.#tree.find(name);
     if (found === undefined) this.#tree.append([{ key: name, value }]);
     else this.#tree.put(found, { key: name, value });
-    if (!this.#tree.isInline && !this.#mayBePagedSequence(this.size)) {
-      finish(this.#hash(this.slice()));
-    }
+    // An active-active keyspace keeps larger trees in the head than other keyspaces do.
+    const isLarge = !this.#tree.isInline || this.#tree.bytes > PAGE_SIZES.inlineBytes;
+    if (isLarge && !this.#mayBePagedSequence(this.size)) finish(this.#hash(this.slice()));
     return found === undefined;
   }
 

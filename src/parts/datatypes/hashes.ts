@@ -6,7 +6,7 @@ import type { Collection } from './collection.ts';
 import { Dictionary } from './dictionary.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import { ExpiringFields, type Field } from './expiring-fields.ts';
-import { finish } from './steps.ts';
+import { finish, type Steps } from './steps.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
 import { NAME_HASHES } from './tree/name-hash.ts';
 import type { Entry } from './tree/node.ts';
@@ -57,6 +57,17 @@ export class Hash {
 
   /** Replaces the value and the expiry. As in Redis, setting the same value again is a write. */
   set(field: Buffer, value: Buffer, expiresAt?: number): void {
+    this.#store(field, value, expiresAt);
+    this.#collection.edits?.write(field, value);
+  }
+
+  /** Like set(), for a value that is the sum of the previous value and `amount`. */
+  setSum({ key, value, expiresAt }: Field, amount: Buffer): void {
+    this.#store(key, value, expiresAt);
+    this.#collection.edits?.add(key, { sum: value, amount });
+  }
+
+  #store(field: Buffer, value: Buffer, expiresAt?: number): void {
     const collection = this.#collection;
     const { hashEntries, hashValueBytes } = this.#limits;
     if (Math.max(field.length, value.length) > hashValueBytes) collection.encoding = 'hashtable';
@@ -74,6 +85,7 @@ export class Hash {
   /** Sets fields without an expiry, and returns the number of new fields. */
   setAll(entries: readonly Entry[]): number {
     const before = this.size;
+    this.#recordWrites(entries);
     const expiring = this.#expiring;
     if (expiring !== undefined) {
       expiring.prefetch(entries.map(({ key }) => key));
@@ -85,11 +97,26 @@ export class Hash {
     }
     let at = 0;
     for (; at < entries.length && !this.#fields.takesBatch(entries.length - at); at++) {
-      this.set(entries[at]!.key, entries[at]!.value);
+      this.#store(entries[at]!.key, entries[at]!.value);
     }
     if (at < entries.length) this.#fields.setAll(entries.slice(at));
     if (entries.length > 0) this.#collection.touch();
     return this.size - before;
+  }
+
+  /** Fills an empty hash with distinct fields in linear time, unlike setAll(). */
+  *fill(entries: readonly Entry[]): Steps<void> {
+    const { hashEntries, hashValueBytes } = this.#limits;
+    const isLong = ({ key, value }: Entry) => Math.max(key.length, value.length) > hashValueBytes;
+    const isCompact = entries.length <= hashEntries && !entries.some(isLong);
+    if (!isCompact) this.#collection.encoding = 'hashtable';
+    this.#recordWrites(entries);
+    yield* this.#fields.fill(entries);
+  }
+
+  #recordWrites(entries: readonly Entry[]): void {
+    const { edits } = this.#collection;
+    if (edits !== undefined) for (const { key, value } of entries) edits.write(key, value);
   }
 
   /** Whether the entries have a few distinct fields, and fit into the compact encoding. */
@@ -109,7 +136,9 @@ export class Hash {
 
   /** Returns whether the field existed. */
   delete(field: Buffer): boolean {
-    return this.#fields.delete(field) || this.#expiring?.delete(field) === true;
+    const existed = this.#fields.delete(field) || this.#expiring?.delete(field) === true;
+    if (existed) this.#collection.edits?.remove(field);
+    return existed;
   }
 
   /** Returns the number of fields that existed. */

@@ -47,12 +47,19 @@ export class MemberSet {
   /** Returns the number of new members. */
   addAll(members: readonly Buffer[]): number {
     const before = this.size;
+    this.#recordWrites(members);
     let at = 0;
     while (at < members.length && !this.#members.takesBatch(members.length - at)) {
       this.#add(members[at++]!);
     }
     if (at < members.length) this.#members.setAll(members.slice(at).map(entryOf));
     return this.size - before;
+  }
+
+  /** A present member is written too, so that it survives a concurrent removal. */
+  #recordWrites(members: readonly Buffer[]): void {
+    const { edits } = this.#collection;
+    if (edits !== undefined) for (const member of members) edits.write(member);
   }
 
   #add(member: Buffer): void {
@@ -73,6 +80,7 @@ export class MemberSet {
   /** Fills an empty set with distinct members. It is faster than addAll(), and fills its pages. */
   *fill(members: readonly Buffer[]): Steps<void> {
     for (const [index, member] of members.entries()) this.#adaptEncoding(member, index + 1);
+    this.#recordWrites(members);
     yield* this.#members.fill(members.map(entryOf));
   }
 
@@ -80,7 +88,9 @@ export class MemberSet {
   deleteAll(members: readonly Buffer[]): number {
     this.#members.prefetch(members);
     const before = this.size;
-    for (const member of members) this.#members.delete(member);
+    for (const member of members) {
+      if (this.#members.delete(member)) this.#collection.edits?.remove(member);
+    }
     return before - this.size;
   }
 
@@ -88,6 +98,8 @@ export class MemberSet {
   *pop(count: number, random: RandomIndexes): Steps<Buffer[]> {
     if (count >= this.size) {
       const members = yield* collectRanges(this.size, (start, end) => this.slice(start, end));
+      const { edits } = this.#collection;
+      if (edits !== undefined) for (const member of members) edits.remove(member);
       this.#collection.tree(0).clear();
       return members;
     }

@@ -269,7 +269,7 @@ function* setAndExpire(call: Call, keys: CollectionKeys): Steps<Reply> {
     });
     if (found !== (condition === 'fxx' ? fields.length : 0)) return 0;
   }
-  const hash = old ?? new Hash(keys.replace(key, 'hash'), call.environment.settings.encodingLimits);
+  const hash = old ?? new Hash(keys.create(key, 'hash'), call.environment.settings.encodingLimits);
   let event: EventName | undefined;
   yield* sumOverBatches(fields, (batch) => {
     if (expiry === undefined) return hash.setAll(batch);

@@ -151,7 +151,8 @@ function addInteger(call: Call, keys: CollectionKeys): Reply {
   const areShort = typeof old === 'number' && typeof added === 'number';
   const sum = areShort ? old + added : BigInt(old) + BigInt(added);
   if (!isInteger64(sum)) fail('increment or decrement would overflow');
-  hash.set(field, Buffer.from(String(sum), 'latin1'), found?.expiresAt);
+  const value = Buffer.from(String(sum), 'latin1');
+  hash.setSum({ key: field, value, expiresAt: found?.expiresAt }, increment);
   keys.publish('hincrby', key);
   return sum;
 }
@@ -168,7 +169,7 @@ function addFloat(call: Call, keys: CollectionKeys): Reply {
   const sum = sumOf(old, added);
   if (sum === 'infinite') fail('increment would produce NaN or Infinity');
   const value = Buffer.from(formatLongDouble(sum), 'latin1');
-  hash.set(field, value, found?.expiresAt);
+  hash.setSum({ key: field, value, expiresAt: found?.expiresAt }, increment);
   keys.publish('hincrbyfloat', key);
   return value;
 }

@@ -9,6 +9,8 @@ export const SLICE_MS = 4;
 
 /** Work that may be given up while it pauses, such as the run of a transaction. */
 export interface Abortable {
+  /** Whether the work must end in the tick in which it has begun. Its slice then never ends. */
+  readonly isUninterruptible?: boolean;
   /** Throws if the work must not continue. */
   checkActive(): void;
 }
@@ -29,6 +31,7 @@ export class TimeSlices {
   /** Returns undefined while the time slice lasts, and otherwise a promise for the next tick. */
   next(): Promise<void> | undefined {
     if (this.#tick !== undefined) return this.#tick;
+    if (this.#owner?.isUninterruptible) return undefined;
     return this.#clock.monotonicMs() - this.#sinceMs >= SLICE_MS ? this.nextTick() : undefined;
   }
 

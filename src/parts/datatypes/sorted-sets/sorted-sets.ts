@@ -12,6 +12,7 @@
 // metadata is the u32 scan cursor of that cleaning, or empty.
 
 import type { Collection } from '../collection.ts';
+import { encodeScore } from '../element-edits.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../encoding-limits.ts';
 import { collectRanges, finish, type Steps } from '../steps.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from '../tree/hashed-tree.ts';
@@ -103,7 +104,20 @@ export class SortedSet {
       for (let at = 0; at < elements.length; at++) outcomes[at] = this.#add(elements[at]!, options);
     }
     if (outcomes.some(isWritten)) this.#cleanIndex();
+    if (this.#collection.edits !== undefined) this.#recordAdditions(elements, outcomes, options);
     return outcomes;
+  }
+
+  /** An unchanged score is written too, so that its member survives a concurrent removal. */
+  #recordAdditions(elements: readonly Scored[], outcomes: AddOutcome[], options: AddOptions): void {
+    const { edits } = this.#collection;
+    for (const [at, outcome] of outcomes.entries()) {
+      if (!('score' in outcome)) continue;
+      const { member, score } = elements[at]!;
+      const value = encodeScore(outcome.score);
+      if (options.isIncrement) edits?.add(member, { sum: value, amount: encodeScore(score) });
+      else edits?.write(member, value);
+    }
   }
 
   /** Fills an empty set with distinct members in ascending order, faster than addAll(). */
@@ -112,7 +126,10 @@ export class SortedSet {
       const batch = elements.slice(start, end);
       const keys = batch.map(({ member, score }) => orderKey(score, member));
       this.#order.append(keys.map((key) => ({ key, value: NO_BYTES })));
-      for (const { member } of batch) this.#adaptEncoding(member);
+      for (const { member, score } of batch) {
+        this.#adaptEncoding(member);
+        this.#collection.edits?.write(member, encodeScore(score));
+      }
       return keys.map(indexEntryOf);
     });
     if (!this.#order.isInline) yield* this.#index.fill(indexEntries);
@@ -127,6 +144,7 @@ export class SortedSet {
       if (score === undefined) continue;
       this.#order.delete(orderKey(score, member));
       if (this.#hasIndex) this.#index.delete(member);
+      this.#collection.edits?.remove(member);
     }
     if (this.size < before) this.#cleanIndex();
     return before - this.size;
@@ -135,6 +153,8 @@ export class SortedSet {
   /** Removes a range that lies within the set. Its cost is bounded, however long the range is. */
   removeRange({ start, end }: RankRange): void {
     if (start >= end) return;
+    const { edits } = this.#collection;
+    if (edits !== undefined) for (const { member } of this.slice(start, end)) edits.remove(member);
     if (this.#hasIndex && end - start <= INDEX_EDITS_MAX) {
       const members = this.#order.map(start, end, keyAt, SCORE_BYTES);
       this.#prefetch(members, false);

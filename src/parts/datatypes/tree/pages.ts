@@ -4,6 +4,7 @@
 // once. So storage can free, copy and verify any collection with pagesOfHead() and childPagesOf(),
 // without knowing its type.
 
+import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { DirtyNodes } from './dirty-nodes.ts';
 
@@ -35,6 +36,19 @@ export interface Pages {
   free(page: PageNumber): void;
   /** Gives up a page and all pages below it. Storage may free them later. */
   detach(page: PageNumber): void;
+}
+
+/** The pages of a collection that is known to have none. */
+export const ABSENT_PAGES: Pages = {
+  read: usePage,
+  prefetch: usePage,
+  write: usePage,
+  free: usePage,
+  detach: usePage,
+};
+
+function usePage(): never {
+  assert(false, 'a collection without pages uses no page');
 }
 
 /** The sizes at which nodes are split. They are no part of the format, and tests use tiny ones. */

@@ -17,6 +17,9 @@ import type { Execution, StoredPages } from '../../../dynamo/protocol/execution.
 import type { Change, LiveValue, PutExpiry } from '../../../dynamo/protocol/request.ts';
 import { readString, readStrings } from '../../../dynamo/protocol/string-values.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
+import { ElementEdits, type ElementType } from '../../../parts/datatypes/element-edits.ts';
+import { checkMergeable, unpagedSizes } from '../../../parts/datatypes/element-limit.ts';
+import { isElementType } from '../../../parts/datatypes/elements.ts';
 import {
   decodeEnvelope,
   decodeValue,
@@ -29,6 +32,7 @@ import { pagesOfHead } from '../../../parts/datatypes/head.ts';
 import { isSteps, type MaybeSteps, type Steps } from '../../../parts/datatypes/steps.ts';
 import { stableBytes } from '../../../parts/datatypes/tree/dirty-nodes.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
+import { PAGE_SIZES, type PageSizes } from '../../../parts/datatypes/tree/pages.ts';
 import { type Call, protocolOf, type Transaction } from '../call.ts';
 import type { Handler } from '../command.ts';
 import type { EventName } from '../keyspace-events.ts';
@@ -108,6 +112,8 @@ interface Opened {
   value: Buffer | undefined;
   /** `default` until the collection has replaced the key's previous value. */
   expiresAt: 'keep' | 'default';
+  /** The size of the saved elements, if an active-active keyspace merges them. */
+  mergeableBytes: number | undefined;
 }
 
 export class CollectionKeys {
@@ -153,7 +159,14 @@ export class CollectionKeys {
 
   /** Like update(), but creates a missing collection. If that stays empty, nothing is written. */
   updateOrCreate(key: Buffer, type: CollectionType): Collection {
-    return this.update(key, type) ?? this.replace(key, type);
+    return this.update(key, type) ?? this.create(key, type);
+  }
+
+  /** Like replace(), for a key that is missing. The elements of concurrent writes survive. */
+  create(key: Buffer, type: CollectionType): Collection {
+    const collection = this.replace(key, type);
+    if (this.#isMergeable(type)) collection.edits = new ElementEdits(type);
+    return collection;
   }
 
   /**
@@ -163,9 +176,15 @@ export class CollectionKeys {
   replace(key: Buffer, type: CollectionType): Collection {
     this.#publishIfNew(key);
     const pages = this.#execution.pagesOf(key, NO_PAGES);
-    const collection = Collection.create(type, pages);
-    this.#remember({ key, collection, pages, value: undefined, expiresAt: 'default' });
+    const mergeableBytes = this.#isMergeable(type) ? 0 : undefined;
+    const collection = Collection.create(type, pages, sizesFor(mergeableBytes));
+    const value = undefined;
+    this.#remember({ key, collection, pages, value, expiresAt: 'default', mergeableBytes });
     return collection;
+  }
+
+  #isMergeable(type: CollectionType): type is ElementType {
+    return this.#transaction.keys.view().keyspace?.isActiveActive === true && isElementType(type);
   }
 
   /** Like read(), for a key of any type. A string is returned as its bytes. */
@@ -288,15 +307,24 @@ export class CollectionKeys {
   #save(opened: Opened): void {
     const { key, collection, pages, expiresAt } = opened;
     if (!collection.isChanged && expiresAt === 'keep') return;
+    const elements = collection.edits;
     if (collection.isEmpty) {
-      if (this.delete(key)) this.publish('del', key);
+      this.#forget(key);
+      // A collection that was created in vain must not delete what a concurrent write has created.
+      if (elements !== undefined && opened.value === undefined) return;
+      if (this.#write(key, { kind: 'delete', elements })) this.publish('del', key);
       return;
+    }
+    if (opened.mergeableBytes !== undefined) {
+      checkMergeable(collection, this.#execution.keyspace.name, opened.mergeableBytes);
+      opened.mergeableBytes = collection.tree(0).bytes;
+      collection.edits = elements && new ElementEdits(elements.type);
     }
     // The pages get their id when the first of them is saved.
     const head = collection.savePages();
     const decoded = { id: pages.id, head };
     const value = encodeValue(decoded);
-    this.#write(key, { kind: 'put', value, expiresAt, isCollection: true });
+    this.#write(key, { kind: 'put', value, expiresAt, isCollection: true, elements });
     this.#execution.heads.set(value, decoded, opened.value);
     opened.value = value;
     opened.expiresAt = 'keep';
@@ -338,10 +366,14 @@ export class CollectionKeys {
     let decoded = execution.heads.get(value);
     if (decoded === undefined) execution.heads.set(value, (decoded = decodeValue(value)));
     const pages = execution.pagesOf(key, decoded.id);
-    const collection = new Collection(decoded.head, pages);
+    const { roots, type } = decoded.head;
+    const isMergeable = decoded.id === NO_PAGES && this.#isMergeable(type);
+    const mergeableBytes = isMergeable ? (roots[0]?.bytes ?? 0) : undefined;
+    const collection = new Collection(decoded.head, pages, sizesFor(mergeableBytes));
+    if (isMergeable) collection.edits = new ElementEdits(type);
     const { replySize } = this.#transaction;
     replySize.elementBytes = Math.max(replySize.elementBytes, collection.averageElementBytes);
-    this.#remember({ key, collection, pages, value, expiresAt: 'keep' });
+    this.#remember({ key, collection, pages, value, expiresAt: 'keep', mergeableBytes });
     return collection;
   }
 
@@ -380,6 +412,10 @@ export function throwReply(reply: Reply): never {
 
 export function throwWrongType(): never {
   return throwReply(WRONG_TYPE);
+}
+
+function sizesFor(mergeableBytes: number | undefined): PageSizes {
+  return mergeableBytes === undefined ? PAGE_SIZES : unpagedSizes(mergeableBytes);
 }
 
 function isOpenedAt(opened: Opened | undefined, key: Buffer): boolean {

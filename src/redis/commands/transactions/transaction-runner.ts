@@ -92,7 +92,8 @@ export function runTransaction(
   execution: Execution,
 ): MaybePromise<TransactionResult> {
   const { clock, work } = dependencies.environment;
-  return work.run(clock, new TransactionRun(dependencies, messageOf(payload), execution));
+  const run = new TransactionRun(dependencies, messageOf(payload), execution);
+  return run.isUninterruptible ? run.run() : work.run(clock, run);
 }
 
 /** Returns the transaction that a payload describes. Throws BAD_BYTES. */
@@ -439,6 +440,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
 
   get isIncomplete(): boolean {
     return this.#execution?.isIncomplete === true;
+  }
+
+  get isUninterruptible(): boolean {
+    return this.#execution?.isDirect === true;
   }
 
   get keys(): TransactionKeys {

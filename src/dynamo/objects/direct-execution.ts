@@ -1,0 +1,213 @@
+// Runs a transaction on one key of an active-active keyspace without the log. Its runner is the
+// same as on a leader (protocol/execution.ts), and so are its replies and its journal. Only the
+// surroundings differ: the key is a local copy, and there are neither other keys nor pages.
+//
+// Nothing is stored here. The caller holds the key's lock, so a run never pauses.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { type CollectionId, NO_PAGES } from '../../parts/datatypes/envelope.ts';
+import { HeadCache } from '../../parts/datatypes/head-cache.ts';
+import type { Dot } from '../causality/dot.ts';
+import { type Rank, rankOf } from '../causality/rank.ts';
+import { liveSiblings, newestLive } from '../causality/siblings.ts';
+import type { StoredObject } from '../causality/stored-object.ts';
+import type { Execution, StoredPages, TransactionRunner } from '../protocol/execution.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import type { Payload } from '../protocol/payload.ts';
+import type { LiveValue, Receipt, WriteReceipt, WriteRequest } from '../protocol/request.ts';
+import { slotOf } from '../ring/slot.ts';
+
+export interface DirectTarget {
+  readonly keyspace: Keyspace;
+  readonly key: Buffer;
+  /** The local copy before the transaction. */
+  readonly object: StoredObject;
+  readonly nowMs: number;
+  readonly receipts: { readonly read: Receipt; readonly write: WriteReceipt };
+  /**
+   * Decides a write on `known`, and builds the next object. It must copy what it keeps of a
+   * string. For `isAlone`, see Execution.write().
+   */
+  apply(known: StoredObject, request: WriteRequest, isAlone: boolean): DirectStep;
+}
+
+export type DirectStep =
+  | {
+      readonly kind: 'applied';
+      readonly dot: Dot;
+      readonly object: StoredObject;
+      readonly previous: LiveValue | undefined;
+    }
+  | { readonly kind: 'condition-failed'; readonly previous: LiveValue | undefined }
+  | { readonly kind: 'needs-log' };
+
+export type DirectResult =
+  | {
+      readonly kind: 'executed';
+      readonly result: Payload;
+      /** The copy after the transaction; undefined if that has written nothing. */
+      readonly object: StoredObject | undefined;
+    }
+  | { readonly kind: 'needs-log' };
+
+/** Ends a run that the log must repeat, so no client sees this error. */
+const NEEDS_LOG = new KvorumError('OVERLOADED', 'the command needs the log', 'Retry the request.');
+
+/** Throws the KvorumErrors of the runner and of `target.apply()`. Nothing is written then. */
+export function runDirectly(
+  runner: TransactionRunner,
+  transaction: Payload,
+  target: DirectTarget,
+): DirectResult {
+  const execution = new DirectExecution(target);
+  try {
+    const result = runner(transaction, execution);
+    if (!(result instanceof Promise)) return execution.finish(result);
+    // The run ends at its next use of the execution, and its result does not count.
+    execution.decline();
+    result.catch(() => undefined);
+  } catch (error) {
+    if (!execution.needsLog) throw error;
+  }
+  return { kind: 'needs-log' };
+}
+
+class DirectExecution implements Execution {
+  readonly keyspace: Keyspace;
+  readonly nowMs: number;
+  readonly isDirect = true;
+  readonly isIncomplete = false;
+  readonly laterCommandCount = 0;
+  readonly hasRefusedSlot = false;
+  readonly heads = new HeadCache();
+  needsLog = false;
+  readonly #target: DirectTarget;
+  #object: StoredObject;
+
+  constructor(target: DirectTarget) {
+    this.keyspace = target.keyspace;
+    this.nowMs = target.nowMs;
+    this.#target = target;
+    this.#object = target.object;
+  }
+
+  finish(result: Payload): DirectResult {
+    if (this.needsLog) return { kind: 'needs-log' };
+    return { kind: 'executed', result, object: this.#hasWritten ? this.#object : undefined };
+  }
+
+  get #hasWritten(): boolean {
+    return this.#object !== this.#target.object;
+  }
+
+  get(key: Buffer) {
+    this.#enter(key);
+    const { context } = this.#object;
+    const receipt = this.#target.receipts.read;
+    const values = liveSiblings(this.#object, this.nowMs);
+    if (values.length === 0) return { kind: 'missing', context, receipt } as const;
+    return { kind: 'found', context, receipt, values } as const;
+  }
+
+  peek(key: Buffer): LiveValue | undefined {
+    this.#enter(key);
+    return newestLive(this.#object, this.nowMs);
+  }
+
+  hadKey(key: Buffer): boolean {
+    this.#enter(key);
+    return newestLive(this.#target.object, this.nowMs) !== undefined;
+  }
+
+  write(request: WriteRequest, isAlone = false) {
+    this.#enter(request.key);
+    const step = this.#target.apply(this.#object, request, isAlone);
+    if (step.kind === 'needs-log') return this.leaveToLog();
+    if (step.kind === 'condition-failed') return step;
+    const { dot, object, previous } = step;
+    this.#object = object;
+    // A delete that found no value has deleted nothing, even if it has written a tombstone.
+    if (request.change.kind === 'delete' && previous === undefined) {
+      return { kind: 'condition-failed', previous } as const;
+    }
+    const receipt = this.#target.receipts.write;
+    return { kind: 'ok', dot, context: object.context, previous, receipt } as const;
+  }
+
+  pagesOf(key: Buffer, id: CollectionId): StoredPages {
+    this.#enter(key);
+    return id === NO_PAGES ? new UnusablePages(this) : this.leaveToLog();
+  }
+
+  visitRanks(visit: (slot: Slot, key: Buffer, rank: Rank) => void): void {
+    const { key } = this.#target;
+    visit(slotOf(key), key, rankOf(this.#object, this.#hasWritten ? 'write' : 'read'));
+  }
+
+  refusalOf(): undefined {}
+
+  load(): undefined {}
+
+  checkActive(): void {
+    if (this.needsLog) throw NEEDS_LOG;
+  }
+
+  requireLargeTransaction(): void {}
+
+  awaitRunningCommands(): never {
+    return this.leaveToLog();
+  }
+
+  undo(): void {
+    this.#object = this.#target.object;
+  }
+
+  decline(): void {
+    this.needsLog = true;
+  }
+
+  leaveToLog(): never {
+    this.needsLog = true;
+    throw NEEDS_LOG;
+  }
+
+  #enter(key: Buffer): void {
+    const own = this.#target.key;
+    if (this.needsLog || (key !== own && !key.equals(own))) this.leaveToLog();
+  }
+}
+
+/** Only the log has pages. */
+class UnusablePages implements StoredPages {
+  readonly id = NO_PAGES;
+  readonly #execution: DirectExecution;
+
+  constructor(execution: DirectExecution) {
+    this.#execution = execution;
+  }
+
+  read(): never {
+    return this.#execution.leaveToLog();
+  }
+
+  prefetch(): never {
+    return this.#execution.leaveToLog();
+  }
+
+  write(): never {
+    return this.#execution.leaveToLog();
+  }
+
+  free(): never {
+    return this.#execution.leaveToLog();
+  }
+
+  detach(): never {
+    return this.#execution.leaveToLog();
+  }
+
+  moveTo(): never {
+    return this.#execution.leaveToLog();
+  }
+}
