@@ -23,6 +23,8 @@ export interface Sibling extends SiblingFacts {
   readonly value: Buffer;
   /** The per-actor increments, if the value is a counter. */
   readonly counter?: Counter | undefined;
+  /** The encoded entries from which the value of an active-active key is derived (crdt/). */
+  readonly table?: Buffer | undefined;
 }
 
 /** A sibling that is being decoded or written, and belongs to no object yet. */
@@ -34,6 +36,24 @@ export interface Versioned<S extends SiblingFacts> {
 }
 
 export type StoredObject = Versioned<Sibling>;
+
+export function hasTable(object: { readonly siblings: readonly object[] }): boolean {
+  for (const sibling of object.siblings) {
+    if ((sibling as Partial<Sibling>).table !== undefined) return true;
+  }
+  return false;
+}
+
+/**
+ * Whether the value may combine several concurrent writes. Two copies with the same sibling may
+ * then have different values, and only their contexts tell them apart.
+ */
+export function isMerged({ siblings }: StoredObject): boolean {
+  for (const { counter, table } of siblings) {
+    if (counter !== undefined || table !== undefined) return true;
+  }
+  return false;
+}
 
 export interface Counter {
   /**

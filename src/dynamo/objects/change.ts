@@ -3,7 +3,7 @@
 // expired. If several siblings are live, the newest one is the value that conditions refer to.
 
 import { KvorumError } from '../../base/errors.ts';
-import type { Effect } from '../../base/write-effect.ts';
+import type { Effect, ElementChanges } from '../../base/write-effect.ts';
 import { type Edit, type EditName, evaluateEdit } from '../../parts/datatypes/strings/edit.ts';
 import { isSeen } from '../causality/counter.ts';
 import { newestLive } from '../causality/siblings.ts';
@@ -28,6 +28,8 @@ export type Decision =
        * value.
        */
       readonly effect?: Effect | undefined;
+      /** Only for an active-active keyspace. Undefined if `effect` describes the write. */
+      readonly changes?: ElementChanges | undefined;
     }
   | { readonly kind: 'condition-failed'; readonly previous: LiveValue | undefined };
 
