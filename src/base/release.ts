@@ -76,6 +76,9 @@ export const LOCAL_SPARE_RELEASE = 7;
 /** The first release with active-active keyspaces (dynamo/protocol/keyspace.ts). */
 export const ACTIVE_ACTIVE_RELEASE = 7;
 
+/** The first release that confirms reads by the digests of slots (reads/vouching.ts). */
+export const SLOT_DIGEST_RELEASE = 7;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

@@ -25,6 +25,19 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
     nodes: 6,
   },
   {
+    name: 'a remote read takes any digest for the version of a replica',
+    file: 'src/dynamo/replication/fast-path/reads/remote-read.ts',
+    text: 'isSameDigest(each.digest, agreed)',
+    becomes: 'true',
+    nodes: 6,
+  },
+  {
+    name: 'a replica confirms a version although the digest of its slot differs',
+    file: 'src/dynamo/replication/fast-path/reads/vouching.ts',
+    text: ' && isSameDigest(own, digest)',
+    becomes: '',
+  },
+  {
     name: 'a remote read shows a copy that is not durable',
     file: 'src/dynamo/replication/fast-path/reads/read-responder.ts',
     text: 'if (sequence > this.#lastSequence) this.#lastSequence = sequence;',

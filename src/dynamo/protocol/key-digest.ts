@@ -8,12 +8,27 @@
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { Engine } from '../../parts/storage/engine.ts';
 import type { Digest } from '../../parts/storage/engine-key.ts';
 import { CLOSED_NODE_OFFSET } from '../causality/vector-format.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
-import type { KeyAt } from './addressing.ts';
+import type { KeyAt, SlotAt } from './addressing.ts';
 
 const WORD = 2 ** 32;
+
+/** The digest of a slot without data. */
+export const EMPTY_DIGEST: Digest = { high: 0, low: 0 };
+
+/** The digest of everything written to the local slot, whether it is still readable or not. */
+export function digestOfSlot(engine: Pick<Engine, 'digests'>, { keyspace, slot }: SlotAt): Digest {
+  const words = engine.digests(keyspace)?.words;
+  if (words === undefined) return EMPTY_DIGEST;
+  return { high: words[2 * slot] as number, low: words[2 * slot + 1] as number };
+}
+
+export function isSameDigest(one: Digest, other: Digest): boolean {
+  return one.high === other.high && one.low === other.low;
+}
 
 /** The change of a slot's digest when the context of a copy changes from `before` to `after`. */
 export function digestChange(

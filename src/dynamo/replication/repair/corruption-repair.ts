@@ -46,16 +46,11 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import { isCorruption, type KnownDamage } from '../../../parts/storage/engine.ts';
 import type { Change, Digest } from '../../../parts/storage/engine-key.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
+import { digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { HINTS_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import {
-  digestOfCopy,
-  EMPTY_DIGEST,
-  isSame,
-  RemoteCopy,
-  restorableDigest,
-} from './restorable-slot.ts';
+import { RemoteCopy, restorableDigest } from './restorable-slot.ts';
 import { SlotSurvey } from './slot-survey.ts';
 
 /** This node's part in the purges (tombstone-gc/purge-member.ts). */
@@ -343,7 +338,8 @@ export class CorruptionRepairer {
     const lockedSlots = replica.writtenSlots.lockedSlots(keyspace.number);
     return this.#corruptSlots(keyspace).filter((slot) => {
       if (lockedSlots.has(slot)) return false;
-      if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST)) return true;
+      if (isSameDigest(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST))
+        return true;
       return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
     });
   }
@@ -352,7 +348,7 @@ export class CorruptionRepairer {
    * Whether the copy still has the digest that was checked, and no write to the slot is running.
    */
   #isUnchanged({ number: keyspace }: Keyspace, slot: Slot, copy: Digest | undefined): boolean {
-    if (copy === undefined || !isSame(copy, this.#digestOf({ keyspace, slot }))) return false;
+    if (copy === undefined || !isSameDigest(copy, this.#digestOf({ keyspace, slot }))) return false;
     return !this.#context.replica.writtenSlots.lockedSlots(keyspace).has(slot);
   }
 
@@ -364,7 +360,7 @@ export class CorruptionRepairer {
   }
 
   #digestOf(at: SlotAt): Digest {
-    return digestOfCopy(this.#context.engine, at);
+    return digestOfSlot(this.#context.engine, at);
   }
 
   /** Rewrites the node's metadata records (watermarks, dead slots, rebuild state) from memory. */
@@ -416,7 +412,10 @@ export class CorruptionRepairer {
     const slots: Slot[] = [];
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       if (view.holders(keyspace, slot).includes(view.self)) continue;
-      const isEmpty = isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST);
+      const isEmpty = isSameDigest(
+        this.#digestOf({ keyspace: keyspace.number, slot }),
+        EMPTY_DIGEST,
+      );
       if (!isEmpty || lockedSlots.has(slot)) slots.push(slot);
     }
     return slots;
@@ -438,7 +437,7 @@ export function dropSlots(
     purges.leave({ keyspace, slot });
     // Dropping an empty copy loses nothing, and the copy is not rebuilt. Keep its watermark, which
     // may be the only trace of a delete that this node acknowledged.
-    const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY_DIGEST);
+    const isEmpty = isSameDigest(digestOfSlot(engine, { keyspace, slot }), EMPTY_DIGEST);
     if (source === 'release' || !isEmpty) watermarks.lower({ keyspace, slot });
   }
   if (slots.length === 0) return;

@@ -15,6 +15,7 @@
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
+import { digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { SyncPoint } from '../../protocol/messages/range-messages.ts';
@@ -23,7 +24,6 @@ import { BaselineComparison, type BaselineDependencies } from './baseline-compar
 import { findDisputedKeys } from './disputed-keys.ts';
 import { groupsOf } from './key-ranges.ts';
 import type { SlotRepairOutcome } from './object-exchange.ts';
-import { digestOfCopy, EMPTY_DIGEST, isSame } from './restorable-slot.ts';
 import { countSlotsPerMessage, emptyOutcome } from './slot-repair.ts';
 
 /** Maximum number of slots for one call. Their digests are compared together. */
@@ -99,7 +99,9 @@ export class IncrementalRepair {
     const points: KnownPoints = { latest: new Map(), earliest: new Map() };
     // All keys of a slot that is empty here differ, whenever they were written.
     const used = slots
-      .filter((slot) => !isSame(digestOfCopy(engine, { keyspace: number, slot }), EMPTY_DIGEST))
+      .filter(
+        (slot) => !isSameDigest(digestOfSlot(engine, { keyspace: number, slot }), EMPTY_DIGEST),
+      )
       .sort((a, b) => a - b);
     if (used.length === 0) return points;
     const from = view.nodeNumber(view.self);

@@ -6,31 +6,18 @@ import { fanOut } from '../../../base/fan-out.ts';
 import type { Digest } from '../../../parts/storage/engine-key.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
-import type { NodeEngine } from '../../local-data/node-engine.ts';
 import { readableIn } from '../../local-data/readable-entries.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import { digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
 import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { ALL_BUCKETS, xor } from './key-fingerprints.ts';
 import { compareRanges, isUpTo } from './key-ranges.ts';
 
-/** Digest of a slot without data. */
-export const EMPTY_DIGEST: Digest = { high: 0, low: 0 };
 const NO_FINGERPRINTS = Buffer.alloc(0);
 /** Each pass sends the keys that were written during the previous pass, and so is shorter. */
 const CATCH_UP_PASSES_MAX = 16;
 const PUSH_CONCURRENCY = 64;
-
-/** The digest of everything written to this copy, whether it is still readable or not. */
-export function digestOfCopy(engine: NodeEngine, { keyspace, slot }: SlotAt): Digest {
-  const words = engine.digests(keyspace)?.words;
-  if (words === undefined) return EMPTY_DIGEST;
-  return { high: words[2 * slot] as number, low: words[2 * slot + 1] as number };
-}
-
-export function isSame(one: Digest, other: Digest): boolean {
-  return one.high === other.high && one.low === other.low;
-}
 
 /** Returns the digest of the local copy if the other replicas can restore it. */
 export async function restorableDigest(
@@ -47,7 +34,7 @@ export async function restorableDigest(
   for (const member of others) {
     const copy = new RemoteCopy(context, member, at);
     if (!view.isAlive(member) || !(await copy.listUpTo(undefined))) continue;
-    if (isOwner && isSame(copy.digest, digestOfCopy(engine, at))) return copy.digest;
+    if (isOwner && isSameDigest(copy.digest, digestOfSlot(engine, at))) return copy.digest;
     if (!copy.isRebuilding) members.push(member);
   }
   const needed = readers.length > 0 ? readers : others;
@@ -71,7 +58,7 @@ async function pushSlot(
     for (let pass = 0; pass < CATCH_UP_PASSES_MAX; pass++) {
       const keys = record.keysIn(at.slot);
       if (keys === undefined) return undefined;
-      if (keys.length === 0) return digestOfCopy(engine, at);
+      if (keys.length === 0) return digestOfSlot(engine, at);
       record.forgetKeys();
       const arePushed = await fanOut(keys, PUSH_CONCURRENCY, async (key) => {
         const stored = await engine.get({ ...at, key });

@@ -14,12 +14,12 @@ import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import { deadFrom } from '../../causality/siblings.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
-import { digestOf } from '../../protocol/key-digest.ts';
+import { digestOf, digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
 import { END_OF_PAGES, isPage, pageKey } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { xor } from './key-fingerprints.ts';
 import { isUpTo } from './key-ranges.ts';
-import { digestOfCopy, EMPTY_DIGEST, isSame, type RemoteCopy } from './restorable-slot.ts';
+import type { RemoteCopy } from './restorable-slot.ts';
 
 const SCAN_LIMITS = {
   entriesMax: 512,
@@ -112,14 +112,14 @@ export class SlotSurvey {
 
   /** Whether the intact files hold exactly what was written to the slot. */
   get isIntact(): boolean {
-    const isComplete = isSame(this.#digest, digestOfCopy(this.#context.engine, this.at));
+    const isComplete = isSameDigest(this.#digest, digestOfSlot(this.#context.engine, this.at));
     return isComplete && this.#rejectedCount === 0 && this.#missingKeys === 0;
   }
 
   /** Whether anything stays, and the corrections fit into one write. */
   get isWorthKeeping(): boolean {
     const corrections = this.#rejectedCount + Math.abs(this.#missingKeys);
-    return corrections <= CORRECTIONS_MAX && !isSame(this.#digest, EMPTY_DIGEST);
+    return corrections <= CORRECTIONS_MAX && !isSameDigest(this.#digest, EMPTY_DIGEST);
   }
 
   /** Returns the changes that remove the rejected entries, and correct the count and the digest. */
@@ -131,7 +131,7 @@ export class SlotSurvey {
     // The lost keys are unknown, so a page that cannot exist stands for each of them.
     const unknown = pageKey({ slot: this.at.slot, id: NO_PAGES, page: END_OF_PAGES });
     const missing = this.#missingKeys;
-    const digest = xor(this.#digest, digestOfCopy(this.#context.engine, this.at));
+    const digest = xor(this.#digest, digestOfSlot(this.#context.engine, this.at));
     return [
       ...names.map((name) => removalOf(Buffer.from(name, 'latin1'), 0)),
       ...Array.from({ length: Math.abs(missing) }, () => removalOf(unknown, missing > 0 ? -1 : 1)),
@@ -159,7 +159,7 @@ export class SlotSurvey {
     const { dead, digestSeed, liveIndex } = this.#context;
     const version = versionOf(entry);
     const theirs = digestOf(digestSeed, entry, witness.versionOf(entry.key).context);
-    if (!isSame(theirs, digestOf(digestSeed, entry, version.context))) return false;
+    if (!isSameDigest(theirs, digestOf(digestSeed, entry, version.context))) return false;
     // No purge would find a dying entry in a slot without the flag. Fetching it sets the flag.
     const isDying = deadFrom(version) !== Number.POSITIVE_INFINITY;
     if (isDying && dead.at(this.at) === undefined) return false;

@@ -139,7 +139,7 @@ export class FastPathCopies implements FoundCopy {
   }
 
   /** The bytes of the copy in memory that peek() has found, in any format. */
-  get stored(): ByteSpan {
+  get stored(): StoredSpan {
     return this.#found;
   }
 

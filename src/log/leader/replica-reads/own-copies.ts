@@ -9,9 +9,11 @@ import { LOG } from '../../../dynamo/causality/position.ts';
 import { KeyLoads } from '../../../dynamo/local-data/key-loads.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
+import { addCompareItem } from '../../../dynamo/protocol/messages/compare-items.ts';
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
 import type { Fallback, Reader } from '../../../dynamo/replication/fast-path/reads/client-read.ts';
 import {
+  findDigestFor,
   mayAnswerAloneFor,
   mayVouchFor,
 } from '../../../dynamo/replication/fast-path/reads/vouching.ts';
@@ -80,7 +82,9 @@ export class OwnCopies implements LookSource, Reader<number> {
 
   /** The version is the first `length` bytes of the object that was just found. */
   #addVersion(key: KeySpan, index: number, length: number): void {
-    (this.#versions ??= BatchItems.take()).addPrefix(key, stored, length);
+    const digest = length > 0 ? findDigestFor(this.#dependencies.context, key, stored) : undefined;
+    this.#versions ??= BatchItems.take();
+    addCompareItem(this.#versions, key, stored, length, digest);
     this.#indexes.push(index);
   }
 

@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { ByteSpan } from '../../../../../src/base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../../../src/base/ids.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { Coordinator } from '../../../../../src/dynamo/replication/coordinator/coordinator.ts';
 import { LockFreeGuard } from '../../../../../src/log/leader/locking/lock-free-guard.ts';
 import { Proposal } from '../../../../../src/log/leader/proposals/proposal.ts';
@@ -39,11 +40,12 @@ class ColdCluster {
   readonly world = new SimWorld(1);
   cluster!: RedisCluster;
 
-  static async start(size: number): Promise<ColdCluster> {
+  static async start(size: number, keyspace = DEFAULT_KEYSPACE): Promise<ColdCluster> {
     const cold = new ColdCluster();
     const storage = { memtableBytesMax: MEMTABLE_BYTES, blockCacheBytes: 16 << 20 };
     const idle = { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 };
-    cold.cluster = await RedisCluster.started(cold.world, size, { storage, ...idle });
+    const options = { storage, keyspaces: [keyspace], ...idle };
+    cold.cluster = await RedisCluster.started(cold.world, size, options);
     return cold;
   }
 
@@ -117,7 +119,7 @@ for (const [cache, memoryShare] of [
   ['warm', 1],
   ['cold', 0],
 ] as const) {
-  test(`with a ${cache} page cache, a read costs a block per replica and one value`, async () => {
+  test(`with a ${cache} page cache, a read costs one block and one value`, async () => {
     // With four nodes, the first node forwards a quarter of the reads.
     const cold = await ColdCluster.start(4);
     const [small, many, large] = [keysOf('small', 12), keysOf('many', 12), keysOf('large', 12)];
@@ -130,8 +132,11 @@ for (const [cache, memoryShare] of [
     const expect = async (commands: Word[][], keys: string[], bytes: number) => {
       const { replies, blocks, values, left } = await cold.measure('n1', commands);
       ok(replies.join() === keys.map((key) => valueFor(key, bytes)).join(), `${keys[0]}: values`);
-      ok(blocks <= 2 * keys.length, `${keys[0]}: ${blocks} blocks`);
-      if (bytes === BLOCK_BYTES) ok(blocks > keys.length, `${keys[0]}: only ${blocks} blocks`);
+      // For a forwarded read, a second replica reads a block that the page cache has.
+      const forwarded = keys.filter((key) => !cold.cluster.holders(`0/${key}`).includes('n1'));
+      const blocksMax = keys.length + forwarded.length * memoryShare;
+      if (bytes === BLOCK_BYTES) equal(blocks, blocksMax, `${keys[0]}: blocks`);
+      else ok(blocks <= (bytes < HUGE_BYTES ? blocksMax : 2 * keys.length), `${blocks} blocks`);
       equal(values, bytes === BLOCK_BYTES ? 0 : keys.length, `${keys[0]}: value reads`);
       if (bytes < HUGE_BYTES) equal(left, 0, `${keys[0]}: unbatched reads`);
     };
@@ -158,6 +163,68 @@ for (const [cache, memoryShare] of [
     const scripts = counted.map((key) => ['EVAL', 'return #redis.call("GET", KEYS[1])', 1, key]);
     const checked = await cold.measure('n1', scripts);
     deepEqual([checked.replies, checked.values], [Array(4).fill(`${LARGE_BYTES}`), 4]);
+  });
+}
+
+test('a read of a hash on the device costs one block on three nodes', async () => {
+  const cold = await ColdCluster.start(3);
+  const keys = keysOf('hash', 12);
+  for (const key of keys) {
+    await cold.send('n1', [['HSET', key, 'field', key]]);
+    await cold.write('n1', [`{${key}}:separator`], BLOCK_BYTES);
+  }
+  await cold.evict('n1', 0);
+  const readsOfPeers = () => cold.disk('n2').readsOf('table') + cold.disk('n3').readsOf('table');
+  const before = readsOfPeers();
+  const { replies, blocks } = await cold.measure(
+    'n1',
+    keys.map((key) => ['HGET', key, 'field']),
+  );
+  deepEqual(replies, keys);
+  ok(blocks > 0 && blocks <= keys.length, `${blocks} blocks`);
+  equal(readsOfPeers(), before);
+});
+
+/**
+ * Starts a cluster in which n2 misses the writes of n3. Returns keys on the device that these two
+ * nodes store, and that n1 stores only if there are three nodes.
+ */
+async function startWithStaleReplica(size: number) {
+  const cold = await ColdCluster.start(size, { ...DEFAULT_KEYSPACE, isSloppy: false });
+  const written = keysOf('key', size === 3 ? 12 : 48);
+  await cold.write('n1', written, BLOCK_BYTES);
+  cold.world.network.partition(['n2'], ['n3']);
+  const keys = written.filter((key) => {
+    return size === 3 || !cold.cluster.holders(`0/${key}`).includes('n1');
+  });
+  const readFromDevice = async () => {
+    await cold.evict('n1', 0);
+    if (size === 3) return await cold.measure('n2', getsOf(keys));
+    // Only n2 and n3 remain for n1 to ask.
+    cold.world.network.partition(['n1'], ['n4']);
+    await cold.world.runFor(5_000);
+    return await cold.measure('n1', getsOf(keys));
+  };
+  return { cold, keys, readFromDevice };
+}
+
+for (const size of [3, 4]) {
+  test(`a digest confirms no stale copy on the device, with ${size} nodes`, async () => {
+    const { cold, keys, readFromDevice } = await startWithStaleReplica(size);
+    await cold.write('n3', keys, BLOCK_BYTES + 1);
+    const { replies, left } = await readFromDevice();
+    ok(replies.join() === keys.map((key) => valueFor(key, BLOCK_BYTES + 1)).join());
+    ok(left > 0, 'the stale replica was asked');
+  });
+
+  test(`a read stays in its batch if only its slot differs, with ${size} nodes`, async () => {
+    const { cold, keys, readFromDevice } = await startWithStaleReplica(size);
+    const neighbours = keys.map((key) => `{${key}}:neighbour`);
+    await cold.write('n3', neighbours, BLOCK_BYTES);
+    const { blocks, replies, left } = await readFromDevice();
+    ok(replies.join() === keys.map((key) => valueFor(key, BLOCK_BYTES)).join());
+    ok(blocks > keys.length && blocks <= 2 * keys.length, `${blocks} blocks`);
+    equal(left, 0);
   });
 }
 

@@ -11,10 +11,12 @@
 import { assert } from '../../../../base/assert.ts';
 import type { ByteSpan } from '../../../../base/bytes.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
+import type { Digest } from '../../../../parts/storage/engine-key.ts';
 import { DISK_SLOW_MS } from '../../../local-data/key-loads.ts';
 import { expiresSoon, isStillLive } from '../../../objects/expiry-rules.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../../protocol/messages/batch-items.ts';
+import { addCompareItem } from '../../../protocol/messages/compare-items.ts';
 import type { Request } from '../../../protocol/messages/messages.ts';
 import type { PeerResponse } from '../../../protocol/peers.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
@@ -90,9 +92,15 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
   }
 
   /** Begins a read of the copy with this sequence number, whose version has `length` bytes. */
-  addVersion(key: KeySpan, copy: ByteSpan, length: number, sequence: number): void {
+  addVersion(
+    key: KeySpan,
+    copy: ByteSpan,
+    length: number,
+    sequence: number,
+    slotDigest?: Digest,
+  ): void {
     assert(this.#state === 'filling', 'a read joins only an unsent batch');
-    this.items.addPrefix(key, copy, length);
+    addCompareItem(this.items, key, copy, length, slotDigest);
     const item = this.#dependencies.repeatedItems.deduplicateLast(this.#batchNumber, this.items);
     if (item !== this.count) this.#itemIndexes ??= this.#numbers.map((_, index) => index);
     this.#itemIndexes?.push(item);

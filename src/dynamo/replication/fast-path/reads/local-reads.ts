@@ -13,6 +13,7 @@ import {
   type StringValue,
 } from '../../../../parts/datatypes/strings/excerpt.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
+import type { Digest } from '../../../../parts/storage/engine-key.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
 import { LOG } from '../../../causality/position.ts';
 import { BATCH_BYTES_MAX, type ItemReader } from '../../../protocol/messages/batch-items.ts';
@@ -29,7 +30,7 @@ import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
 import { type CopyOutcome, expiryOf, outcomeOf } from './outcomes.ts';
 import { lengthOfVersion } from './read-responder.ts';
 import { ReadTally } from './read-tally.ts';
-import { type FoundState, mayAnswerAloneFor, mayVouchFor } from './vouching.ts';
+import { type FoundState, findDigestFor, mayAnswerAloneFor, mayVouchFor } from './vouching.ts';
 
 /** Maximum size of a copy that a batched read decodes, and holds until it is confirmed. */
 const HEAD_BYTES_MAX = 16 * 1024;
@@ -52,6 +53,7 @@ interface OfferedRead {
   readonly key: KeySpan;
   readonly replies: PreparedReplies;
   readonly askedMs: number;
+  readonly digest: Digest | undefined;
 }
 
 export class LocalReads {
@@ -95,9 +97,10 @@ export class LocalReads {
     const mayExpire = peeked === 'other' || (isKnown && copy.expiresAt !== 0);
     const askedMs = mayExpire ? context.view.wallMs() : 0;
     if (!mayVouchFor(context, key, isKnown ? stored : undefined)) return false;
+    const digest = isKnown ? findDigestFor(context, key, stored) : undefined;
     if (peeked === 'other') {
       const paged = deferred === undefined ? PagedCopy.decodeStored(stored) : undefined;
-      if (paged !== undefined) return this.#getPaged(paged, { set, key, replies, askedMs });
+      if (paged !== undefined) return this.#getPaged(paged, { set, key, replies, askedMs, digest });
       const outcome = this.#decodeHead(key, askedMs);
       if (outcome === undefined) return false;
       const read = deferred?.endWait() ?? this.#createRead(replies).begin(false);
@@ -105,7 +108,7 @@ export class LocalReads {
         outcome.kind === 'found' && this.#answersAlone(set, replies, key, expiryOf(outcome));
       const batch = isFinal ? undefined : this.#batchOf(set);
       read.expected = { ...outcome, receipt: batch?.receipt ?? set.rules.ownReceipt };
-      batch?.addVersion(key, stored, lengthOfVersion(stored.view()), sequence);
+      batch?.addVersion(key, stored, lengthOfVersion(stored.view()), sequence, digest);
       batch?.watchExpiry(expiryOf(outcome), askedMs);
       this.#addOutcome(batch, read);
       return true;
@@ -130,7 +133,7 @@ export class LocalReads {
             isKnown ? copy : undefined,
           );
     const batch = isFinal ? undefined : this.#batchOf(set);
-    batch?.addVersion(key, stored, isKnown ? copy.versionEnd - copy.from : 0, sequence);
+    batch?.addVersion(key, stored, isKnown ? copy.versionEnd - copy.from : 0, sequence, digest);
     if (isFound) batch?.watchExpiry(copy.expiresAt, askedMs);
     const receipt = batch?.receipt ?? set.rules.ownReceipt;
     const known = isKnown ? copies.context : context.watermarks.objectAt(key).context;
@@ -168,7 +171,7 @@ export class LocalReads {
   }
 
   /**
-   * Has other replicas confirm the version in `item`, which is empty for an absent key. It counts
+   * Has other replicas confirm the version in `item` (messages/compare-items.ts). It counts
    * when the local write `sequence` is durable. The reader must not start a request when called.
    */
   compare(
@@ -187,7 +190,7 @@ export class LocalReads {
   }
 
   /** Reads a paged string from the local pages, and has the version of its head confirmed. */
-  #getPaged(paged: PagedCopy, { askedMs, key, replies, set }: OfferedRead): boolean {
+  #getPaged(paged: PagedCopy, { askedMs, digest, key, replies, set }: OfferedRead): boolean {
     const { context, copies, openPuts } = this.#dependencies;
     const { dot, expiresAt, time } = paged.head;
     if (hasExpired(expiresAt, askedMs) || openPuts.mayBeOpen(key)) return false;
@@ -199,7 +202,7 @@ export class LocalReads {
     const isFinal = this.#answersAlone(set, replies, key, expiresAt, headCopy);
     const batch = isFinal ? undefined : this.#batchOf(set);
     const receipt = batch?.receipt ?? set.rules.ownReceipt;
-    batch?.addVersion(key, head, headCopy.versionEnd, copies.sequence);
+    batch?.addVersion(key, head, headCopy.versionEnd, copies.sequence, digest);
     batch?.watchExpiry(expiresAt, askedMs);
     if (bytes.excerpt !== undefined || bytes.value.length > replies.valueBytesMax) {
       const read = this.#createRead(replies).begin(bytes.value.length > 0);

@@ -5,14 +5,17 @@
 import { ByteReader, ByteSpan, ByteWriter } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../../base/maybe-promise.ts';
-import { KeySpan, StoredSpan } from '../../../../parts/storage/engine.ts';
+import { KeySpan, type PeekResult, StoredSpan } from '../../../../parts/storage/engine.ts';
+import type { Digest } from '../../../../parts/storage/engine-key.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
 import { writeVector } from '../../../causality/vector-format.ts';
 import { KeyLoads, serveItems } from '../../../local-data/key-loads.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
+import { readCompareItem } from '../../../protocol/messages/compare-items.ts';
 import type { ItemsRequest, Reply } from '../../../protocol/messages/messages.ts';
 import {
+  isDigestAccepted,
   isStringWanted,
   isValueWanted,
   knownVersionOf,
@@ -21,18 +24,28 @@ import {
 import { hasVersion } from '../../hot-keys/hot-key-cache.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { PagedCopy } from '../../strings/paged-copy.ts';
-import { mayVouchFor } from './vouching.ts';
+import { findDigestFor, findVouchingDigest, isProvenBy, mayVouchFor } from './vouching.ts';
 
 /** Values that would make the response longer than this limit are omitted. */
 const REPLY_BYTES_MAX = 1024 * 1024;
 /** Initial size of the response buffer, small enough for the Node.js buffer pool. */
 const INITIAL_BUFFER_BYTES = 2048;
 
+const NO_CONTENT = new ByteSpan();
+
+/** What is known of a large object before its value is read. */
+interface PeekedCopy {
+  readonly length: number;
+  readonly sequence: number;
+  readonly digest: Digest | undefined;
+}
+
 /** Scratch objects that are reused for each item. */
 const found = new StoredSpan();
 const singleKey = new KeySpan();
 const copy = new PlainObject();
 const content = new ByteSpan();
+const version = new ByteSpan();
 const watermark = new ByteWriter();
 
 /**
@@ -43,15 +56,15 @@ export function compareVersions(
   context: ReplicationContext,
   request: ItemsRequest,
 ): MaybePromise<Reply> {
-  const { engine, replica, view } = context;
+  const { replica, view } = context;
   const differing: number[] = [];
   let sequence = 0;
   const loading = serveItems(context, request, {
     serve: ({ index, key, value }) => {
-      const peeked = engine.peekPrefix(key, found);
-      if (peeked === 'on-disk') return false;
+      const peeked = peekUnlessProven(context, key, readCompareItem(value, version));
+      if (peeked === 'proven' || peeked === 'on-disk') return peeked === 'proven';
       const own = peeked === 'found' ? found : undefined;
-      if (!mayVouchFor(context, key, own) || !isVersionOf(own, value)) differing.push(index);
+      if (!mayVouchFor(context, key, own) || !isVersionOf(own, version)) differing.push(index);
       else if (own !== undefined) sequence = Math.max(sequence, own.sequence);
       return true;
     },
@@ -64,6 +77,19 @@ export function compareVersions(
       () => reply,
     );
   });
+}
+
+/** Looks up the local copy, unless it is in a table and the digest of its slot proves it. */
+function peekUnlessProven(
+  context: ReplicationContext,
+  key: KeySpan,
+  digest: Digest | undefined,
+): PeekResult | 'proven' {
+  const { engine } = context;
+  if (digest === undefined) return engine.peekPrefix(key, found);
+  const peeked = engine.peekMemory(key, found);
+  if (peeked !== 'on-disk') return peeked;
+  return isProvenBy(context, key, digest) ? 'proven' : engine.peekPrefix(key, found);
 }
 
 /** An object begins with its version, and no version is a prefix of another version. */
@@ -88,8 +114,10 @@ export function handleRemoteReads(
       const known = knownVersionOf(value);
       const wantsValue = known !== undefined || isValueWanted(value);
       const peeked = engine.peekPrefix(key, found);
-      if (peeked === 'on-disk') return false;
+      const acceptsDigest = isDigestAccepted(value);
+      if (peeked === 'on-disk') return acceptsDigest && !wantsValue && reply.addDigest(index, key);
       if (!reply.mayServe(key, peeked === 'found' ? found : undefined)) return true;
+      const digest = acceptsDigest ? findDigestFor(context, key, found) : undefined;
       if (wantsValue) traffic.note(keyspace, key.slot);
       const length = found.length + found.omittedBytes;
       const paged = peeked === 'found' ? PagedCopy.decodeStored(found) : undefined;
@@ -102,13 +130,13 @@ export function handleRemoteReads(
         const complete = fits ? paged.complete(engine, key) : undefined;
         hasMissedPage ||= fits && complete === undefined;
         found.pointAt(complete ?? paged.stored);
-        reply.addCopy(index, found, found.length, true);
+        reply.addCopy(index, found, found.length, true, digest);
       } else if (!wantsValue || found.omittedBytes === 0) {
-        reply.addCopy(index, found, length, wantsValue);
+        reply.addCopy(index, found, length, wantsValue, digest);
       } else if (reply.reserve(length)) {
         // The key is copied, because the frame buffer is reused during the disk read.
         const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
-        largeReads.push(reply.addLarge(index, at, length));
+        largeReads.push(reply.addLarge(index, at, { length, digest, sequence: found.sequence }));
       }
       return true;
     },
@@ -172,14 +200,28 @@ class ReadReply {
     writeEntry(this.#entries, index, 0, content);
   }
 
+  /** Vouches for a copy on disk without reading it. Returns false if the copy must be read. */
+  addDigest(index: number, key: KeySpan): boolean {
+    const digest = findVouchingDigest(this.#context, key);
+    if (digest === undefined || !this.mayServe(key, undefined)) return false;
+    writeEntry(this.#entries, index, 0, NO_CONTENT, digest);
+    return true;
+  }
+
   /** `length` is that of the whole object. `object` may lack the value if that is not wanted. */
-  addCopy(index: number, object: StoredSpan, length: number, wantsValue: boolean): void {
+  addCopy(
+    index: number,
+    object: StoredSpan,
+    length: number,
+    wantsValue: boolean,
+    digest?: Digest,
+  ): void {
     const { bytes, from, sequence } = object;
     if (wantsValue && !this.hasRoomFor(length)) return;
     const isPlain = copy.read(bytes, from, length);
     const versionLength = isPlain ? copy.versionEnd - from : lengthOfVersion(object.view());
     content.pointAt(bytes, from, wantsValue ? length : versionLength);
-    writeEntry(this.#entries, index, versionLength, content);
+    writeEntry(this.#entries, index, versionLength, content, digest);
     if (sequence > this.#lastSequence) this.#lastSequence = sequence;
   }
 
@@ -191,14 +233,16 @@ class ReadReply {
   }
 
   /** An unreadable copy gets no entry. The retried read reports the error. */
-  async addLarge(index: number, at: KeyAt, reservedBytes: number): Promise<void> {
+  async addLarge(index: number, at: KeyAt, peeked: PeekedCopy): Promise<void> {
     try {
       const stored = await this.#context.engine.get(at);
-      this.#reservedBytes -= reservedBytes;
+      this.#reservedBytes -= peeked.length;
       if (stored === undefined) return;
       found.pointAt(stored.value);
       found.sequence = stored.sequence;
-      if (this.mayServe(singleKey.of(at), found)) this.addCopy(index, found, found.length, true);
+      if (!this.mayServe(singleKey.of(at), found)) return;
+      const digest = stored.sequence === peeked.sequence ? peeked.digest : undefined;
+      this.addCopy(index, found, found.length, true, digest);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }

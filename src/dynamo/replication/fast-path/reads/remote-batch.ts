@@ -134,8 +134,11 @@ export class RemoteBatch extends ResponseCollector implements RequestBatch {
       if (!(error instanceof KvorumError)) throw error;
     }
     tally.flush();
-    if (!needsEntry.includes(true)) return;
-    this.#forEachRead((read, { index, key }) => needsEntry[index] && read.fallBack(key, true));
+    if (!needsEntry.includes(true) && !this.reads.some((read) => read.lacksVersions)) return;
+    this.#forEachRead((read, { index, key }) => {
+      if (needsEntry[index]) read.fallBack(key, true);
+      else if (read.lacksVersions) read.askForVersions(key);
+    });
   }
 
   #forEachRead(visit: (read: RemoteRead, item: ItemReader) => void): void {

@@ -1,5 +1,7 @@
 // The read of one key from R primaries, by a node without a replica. The first primary is asked for
 // its copy and the others for their versions. A further primary stands in for a late primary.
+// A primary whose copy is on the device sends the digest of its slot instead (vouching.ts). It is
+// asked again, for its version, unless the copy comes with the same digest.
 //
 // The requests for a hot key that arrive before its batches are sent share a read. Each of them
 // began before any replica was asked, so it is a quorum read for each. Such a read names the
@@ -14,10 +16,13 @@
 
 import { assert } from '../../../../base/assert.ts';
 import { ByteReader, ByteSpan } from '../../../../base/bytes.ts';
+import { SLOT_DIGEST_RELEASE } from '../../../../base/release.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
+import type { Digest } from '../../../../parts/storage/engine-key.ts';
 import { isCountedFormat, readVersion } from '../../../causality/object-format.ts';
 import { isStillLive } from '../../../objects/expiry-rules.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
+import { isSameDigest } from '../../../protocol/key-digest.ts';
 import type { BatchItems } from '../../../protocol/messages/batch-items.ts';
 import {
   addConditionalItem,
@@ -89,6 +94,10 @@ export class RemoteRead {
   /** The longest entry so far; see read-items.ts. */
   readonly #content = new ByteSpan();
   #versionLength = 0;
+  /** The digest that has come with the agreed version. */
+  #digest: Digest | undefined;
+  /** The primaries that have sent only a digest, which has not been matched. */
+  #unmatched: { readonly member: MemberIndex; readonly digest: Digest }[] | undefined;
 
   /** Adds the key to the batches for the primaries. */
   constructor(
@@ -141,13 +150,11 @@ export class RemoteRead {
    */
   addEntry(member: MemberIndex, entry: EntryReader, answeredMs: number, tally: ReadTally): boolean {
     assert(this.#state === 'asking', 'only a read that lacks responses takes an entry');
-    const { bytes, from, length } = entry.content;
-    this.#hasDiffered = this.#agreedCount > 0 && !this.#hasVersionOf(entry);
-    if (this.#hasDiffered) return false;
-    if (length >= this.#content.length) this.#content.pointAt(bytes, from, length);
-    this.#versionLength = entry.versionLength;
-    this.#agreedBits |= 1 << this.#asked.indexOf(member);
-    this.#agreedCount += 1;
+    const { content, digest } = entry;
+    if (digest !== undefined && content.length === 0)
+      (this.#unmatched ??= []).push({ member, digest });
+    else if (!this.#addVersion(member, entry)) return false;
+    if (this.#unmatched !== undefined) this.#matchDigests();
     if (this.#agreedCount < this.primaries.members.length) return true;
     this.#state = 'agreed';
     if (this.#hot === undefined || this.#takeObject(this.#hot))
@@ -155,6 +162,21 @@ export class RemoteRead {
     if (this.#versionLength === 0) return false;
     this.#fetchObject(this.#hot);
     return true;
+  }
+
+  /** Whether a primary has sent a digest that does not prove the version of the other primaries. */
+  get lacksVersions(): boolean {
+    return this.isOpen && this.#unmatched !== undefined && this.#agreedCount > 0;
+  }
+
+  /** Has these primaries read their versions. */
+  askForVersions(key: KeySpan): void {
+    for (const { member } of this.#unmatched ?? []) {
+      const { items, reads } = this.#dependencies.batchFor(this.primaries.rules, member);
+      addReadItem(items, key, 'version');
+      reads.push(this);
+    }
+    this.#unmatched = undefined;
   }
 
   /** `hasResponse` means that a primary may have omitted the value because of its size. */
@@ -168,11 +190,42 @@ export class RemoteRead {
   }
 
   #ask(member: MemberIndex, key: KeySpan, wantsValue: boolean): void {
-    const { items, reads } = this.#dependencies.batchFor(this.primaries.rules, member);
+    const { batchFor, context } = this.#dependencies;
+    const { items, reads } = batchFor(this.primaries.rules, member);
+    // The copies of a hot key are in memory.
+    const acceptsDigest = this.#hot === undefined && context.view.hasRelease(SLOT_DIGEST_RELEASE);
     if (wantsValue && this.#hot !== undefined)
       addConditionalItem(items, key, this.#wanted, this.#known?.version);
-    else addReadItem(items, key, wantsValue ? this.#wanted : 'version');
+    else addReadItem(items, key, wantsValue ? this.#wanted : 'version', acceptsDigest);
     reads.push(this);
+  }
+
+  /** Returns false if the version differs from that of another primary. */
+  #addVersion(member: MemberIndex, entry: EntryReader): boolean {
+    const { bytes, from, length } = entry.content;
+    this.#hasDiffered = this.#agreedCount > 0 && !this.#hasVersionOf(entry);
+    if (this.#hasDiffered) return false;
+    if (length >= this.#content.length) this.#content.pointAt(bytes, from, length);
+    this.#versionLength = entry.versionLength;
+    this.#digest ??= entry.digest;
+    this.#countAgreement(member);
+    return true;
+  }
+
+  #matchDigests(): void {
+    const agreed = this.#digest;
+    if (agreed === undefined) return;
+    const unmatched = [];
+    for (const each of this.#unmatched ?? []) {
+      if (isSameDigest(each.digest, agreed)) this.#countAgreement(each.member);
+      else unmatched.push(each);
+    }
+    this.#unmatched = unmatched.length > 0 ? unmatched : undefined;
+  }
+
+  #countAgreement(member: MemberIndex): void {
+    this.#agreedBits |= 1 << this.#asked.indexOf(member);
+    this.#agreedCount += 1;
   }
 
   #hasVersionOf({ content, versionLength }: EntryReader): boolean {

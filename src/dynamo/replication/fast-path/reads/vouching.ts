@@ -1,9 +1,19 @@
 // Decides whether the local copy of a key counts toward the R copies that confirm a read. The
 // coordinator of a read and the primaries that respond to it all ask here. So does the holder of a
 // lease, which may need no other copy.
+//
+// A replica can confirm a version without reading its own copy from a table. The node that has
+// read a copy notes the digest of the key's slot at that instant (protocol/key-digest.ts). A
+// replica with the same digest has the same version of every key of the slot, and so of this key.
+// Digests differ while a write to the slot is under way, and the replica then reads its copy.
+//
+// A digest covers what was written, so a node with a damaged file neither offers nor accepts it.
 
 import type { ByteSpan } from '../../../../base/bytes.ts';
-import type { KeySpan } from '../../../../parts/storage/engine.ts';
+import { SLOT_DIGEST_RELEASE } from '../../../../base/release.ts';
+import type { KeySpan, StoredSpan } from '../../../../parts/storage/engine.ts';
+import type { Digest } from '../../../../parts/storage/engine-key.ts';
+import { digestOfSlot, isSameDigest } from '../../../protocol/key-digest.ts';
 import { isNearExpiry, mayAnswerAlone } from '../../register/lease-rules.ts';
 import { mayVouch } from '../../register/read-rules.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
@@ -30,6 +40,35 @@ export function mayVouchFor(
   state.isMarked = replica.marks.isMarked(key);
   state.isExpiryUndecided = copy !== undefined && replica.expiryMarks.isUndecided(key, copy);
   return mayVouch(state);
+}
+
+/**
+ * Returns the digest that accompanies the version of a copy. Call it in the step that has found
+ * the copy. A copy in a memtable needs none, because the other replicas have it in memory too.
+ */
+export function findDigestFor(
+  { engine, view }: ReplicationContext,
+  key: KeySpan,
+  { isInTable }: Pick<StoredSpan, 'isInTable'>,
+): Digest | undefined {
+  if (!isInTable || !view.hasRelease(SLOT_DIGEST_RELEASE)) return undefined;
+  return engine.condition().isDamaged ? undefined : digestOfSlot(engine, key);
+}
+
+/**
+ * Returns the digest by which this node vouches for a copy that is in no memtable, and so is
+ * durable. Returns undefined if it must look at the copy, whose expiry may be undecided.
+ */
+export function findVouchingDigest(context: ReplicationContext, key: KeySpan): Digest | undefined {
+  const { engine, replica } = context;
+  if (replica.expiryMarks.has(key) || engine.condition().isDamaged) return undefined;
+  return mayVouchFor(context, key, undefined) ? digestOfSlot(engine, key) : undefined;
+}
+
+/** Whether the digest of another replica proves the local copy of a key that is in no memtable. */
+export function isProvenBy(context: ReplicationContext, key: KeySpan, digest: Digest): boolean {
+  const own = findVouchingDigest(context, key);
+  return own !== undefined && isSameDigest(own, digest);
 }
 
 /** What a read has found in the local copy of a key. */
