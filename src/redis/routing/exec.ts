@@ -87,6 +87,10 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
     return this.#transaction.commands;
   }
 
+  get usedCommands(): readonly CommandSpec[] {
+    return this.#transaction.usedCommands;
+  }
+
   get isReadOnly(): boolean {
     return !this.#transaction.usedCommands.some(mayWrite);
   }

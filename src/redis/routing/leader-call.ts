@@ -25,7 +25,7 @@ import {
   type TransactionRequest,
   type WaitOutcome,
 } from '../../dynamo/protocol/execution.ts';
-import { keyspaceAt } from '../../dynamo/protocol/keyspace.ts';
+import { type Keyspace, keyspaceAt } from '../../dynamo/protocol/keyspace.ts';
 import type { Payload } from '../../dynamo/protocol/payload.ts';
 import { type Issuer, WAITING_CLIENT } from '../../dynamo/protocol/write-guard.ts';
 import { NULL_ARRAY } from '../commands/access/blocking.ts';
@@ -34,6 +34,7 @@ import { isSeparable, tracksReads } from '../commands/command-keys.ts';
 import { recheckPermission } from '../commands/permissions.ts';
 import {
   leaderReadFailedReply,
+  readFailedReply,
   replyOf,
   writeFailedReply,
 } from '../commands/replies/error-replies.ts';
@@ -51,6 +52,7 @@ import type { Topics } from '../services/pubsub/topics.ts';
 import { recordWrite } from '../sessions/session.ts';
 import { ClientCommand, SILENCE } from './client-command.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
+import { findLocalReadKeyspace, runLocalRead } from './local-reads.ts';
 import { findExpectedTopics } from './publishing-commands.ts';
 import { hasListedKeys, hasOrderedEffects, type Replay, replayJournal } from './replay-journal.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
@@ -284,6 +286,12 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
       this.#open();
       return SENT;
     }
+    const local =
+      this.#declineCount === 0 ? findLocalReadKeyspace(this.call, this.#work) : undefined;
+    if (local !== undefined) {
+      void this.#readLocally(local, receiver);
+      return SENT;
+    }
     if (message.length > TRANSACTION_BYTES_MAX) {
       message.flags |= FLAG.mayWait;
       this.#reference = this.call.server.oversizedMessages.offer(message, this.call.store);
@@ -291,6 +299,24 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     this.call.store.transactions.submit(this);
     this.#open();
     return SENT;
+  }
+
+  /** A read that is declined is sent again, to the leader. */
+  async #readLocally(keyspace: Keyspace, receiver: ReplyReceiver): Promise<void> {
+    const read = { keyspace, message: this.#message, keys: this.listKeys() };
+    let outcome: SubmittedOutcome;
+    try {
+      const result = await runLocalRead(this.call, read);
+      if (result.kind === 'no-answer') {
+        this.#receiver = undefined;
+        receiver.onReply(readFailedReply(result));
+        return;
+      }
+      outcome = { kind: 'executed', result, receipt: undefined };
+    } catch (error) {
+      outcome = { kind: 'failed', error };
+    }
+    this.onOutcome(outcome);
   }
 
   /** Registers a transaction that may publish with open-commands.ts, until onPublished(). */

@@ -7,6 +7,7 @@ import { databaseAt } from '../../dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 import { isOnOneString, keysOf, onlyKeyOf } from '../commands/command-keys.ts';
 import type { CommandList } from '../commands/command-list.ts';
+import type { CommandSpec } from '../commands/command-spec.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import type { ScriptCall } from '../commands/scripts/script-cache.ts';
 import { type JournalOptions, NO_EFFECTS } from '../commands/transactions/journal.ts';
@@ -40,6 +41,8 @@ export interface LeaderWork {
 export interface QueuedWork {
   readonly commands: CommandList;
   readonly watched: readonly KeyVersion[];
+  /** The distinct commands, with and without keys. */
+  readonly usedCommands: readonly CommandSpec[];
   readonly isReadOnly: boolean;
   /** The commands for which `commands` has only placeholders, such as PUBLISH. */
   readonly localCommands: readonly QueuedCommand[];

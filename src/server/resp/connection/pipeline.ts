@@ -43,6 +43,7 @@ import {
   isTooLargeToSequence,
 } from '../../../redis/routing/command-ordering.ts';
 import { isInstantRead } from '../../../redis/routing/instant-reads.ts';
+import { readsElements } from '../../../redis/routing/local-reads.ts';
 import { pauseOf } from '../../../redis/routing/paused-writes.ts';
 import { recordReply } from '../../../redis/routing/recorded-call.ts';
 import { routeCommand } from '../../../redis/routing/route-command.ts';
@@ -437,6 +438,7 @@ export class Pipeline {
     const { traits } = spec;
     if (this.#isQueueing && traits.transactionStep !== 'begin') return 'queued';
     const keyspace = this.#keyspace;
+    if (keyspace?.isActiveActive && readsElements(spec)) return claimOnKeys(spec, args);
     const readId = findReadId(spec, args);
     if (keyspace !== undefined && readId !== undefined && this.#mayReadReplica(keyspace, readId)) {
       command.isInstantRead = true;
