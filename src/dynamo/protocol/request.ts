@@ -5,7 +5,7 @@
 import { ByteSpan } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
-import type { ElementChange } from '../../parts/datatypes/element-edits.ts';
+import type { ElementChanges } from '../../base/write-effect.ts';
 import type { Edit } from '../../parts/datatypes/strings/edit.ts';
 import type { ByteRange, Excerpt } from '../../parts/datatypes/strings/excerpt.ts';
 import type { KeySpan } from '../../parts/storage/engine.ts';
@@ -160,13 +160,13 @@ export type Change =
        * In an active-active keyspace: the edits that have led to this hash, set or sorted set.
        * Without them, a collection replaces the key's value as a whole.
        */
-      readonly elements?: ElementChange | undefined;
+      readonly changes?: ElementChanges | undefined;
     }
   /**
-   * Writes a tombstone if the key has a live value; otherwise condition-failed. With `elements`, it
+   * Writes a tombstone if the key has a live value; otherwise condition-failed. With `changes`, it
    * only removes the last elements of a collection, and spares concurrent writes.
    */
-  | { readonly kind: 'delete'; readonly elements?: ElementChange | undefined }
+  | { readonly kind: 'delete'; readonly changes?: ElementChanges | undefined }
   /** Changes the expiry of the live value (0: never, PERSIST); otherwise condition-failed. */
   | { readonly kind: 'expire'; readonly expiresAt: number }
   /**

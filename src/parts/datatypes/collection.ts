@@ -90,7 +90,7 @@ export class Collection implements TreePages {
   /** Whether anything has changed since the collection was created, opened or saved. */
   get isChanged(): boolean {
     if (this.#isTouched || this.#changes !== undefined) return true;
-    if (this.edits !== undefined && this.edits.edits.length > 0) return true;
+    if (this.edits !== undefined && this.edits.elements.length > 0) return true;
     const { encoding, expiries, metadata } = this.#saved;
     return this.encoding !== encoding || this.expiries !== expiries || this.metadata !== metadata;
   }

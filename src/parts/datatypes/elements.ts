@@ -1,144 +1,135 @@
 // Hashes, sets and sorted sets as an active-active keyspace merges them: as named elements in one
-// head without pages. This file converts between such a head and its elements.
+// head without pages. This file converts between the value of such a key (envelope.ts) and its
+// elements. The functions that read a value throw BAD_BYTES.
 //
 //   type   name     value
 //   hash   field    its value
 //   set    member   empty
-//   zset   member   f64 score
+//   zset   member   its score as decimal text, `inf` or `-inf`
 
+import { assert } from '../../base/assert.ts';
 import type { CollectionType } from '../../base/data-types.ts';
-import { integer64, isInteger64 } from '../../base/integer64.ts';
 import { Collection } from './collection.ts';
-import { decodeScore, type ElementType, encodeScore } from './element-edits.ts';
 import { decodeValue, encodeValue, isPagedString, NO_PAGES } from './envelope.ts';
 import { Hash } from './hashes.ts';
-import type { Head } from './head.ts';
+import { countOfHead } from './head.ts';
 import { MemberSet } from './sets.ts';
 import { compareScored, SortedSet } from './sorted-sets/sorted-sets.ts';
 import { finish } from './steps.ts';
-import { formatLongDouble, parseLongDouble, sumOf } from './strings/long-double.ts';
 import { isLeaf, NO_BYTES } from './tree/node.ts';
 import { ABSENT_PAGES, PAGE_SIZES, type PageSizes } from './tree/pages.ts';
+import type { LazyEntry } from './tree/tree.ts';
 
-export type { ElementType };
+export type MergeableType = 'hash' | 'set' | 'zset';
 
 export interface Element {
   readonly name: Buffer;
   readonly value: Buffer;
 }
 
-export interface Elements {
-  readonly type: ElementType;
-  readonly elements: readonly Element[];
-}
-
 interface Conversion {
-  read(collection: Collection): Element[];
-  /** Fills an empty collection with elements whose names ascend. */
+  list(collection: Collection): Element[];
+  find(collection: Collection, name: Buffer): Buffer | undefined;
+  /** The collection is empty. */
   fill(collection: Collection, elements: readonly Element[]): void;
-  /** Returns undefined unless both values and their sum are numbers. */
-  add(value: Buffer, amount: Buffer): Buffer | undefined;
 }
 
 /** With these sizes a tree never gets pages. */
 const UNPAGED: PageSizes = { ...PAGE_SIZES, inlineBytes: Number.POSITIVE_INFINITY };
 
-const CONVERSIONS: Readonly<Record<ElementType, Conversion>> = {
+const CONVERSIONS: Readonly<Record<MergeableType, Conversion>> = {
   hash: {
-    read: (collection) =>
-      new Hash(collection).map(0, collection.count, (entry, skipped) => {
-        return { name: entry.key(skipped), value: entry.value() };
-      }),
+    list: (collection) => new Hash(collection).map(0, collection.count, elementAt),
+    find: (collection, name) => new Hash(collection).get(name),
     fill(collection, elements) {
       finish(new Hash(collection).fill(elements.map(({ name, value }) => ({ key: name, value }))));
     },
-    add: addTexts,
   },
   set: {
-    read: (collection) =>
-      new MemberSet(collection).slice().map((name) => ({ name, value: NO_BYTES })),
+    list(collection) {
+      return new MemberSet(collection).slice().map((name) => ({ name, value: NO_BYTES }));
+    },
+    find: (collection, name) => (new MemberSet(collection).has(name) ? NO_BYTES : undefined),
     fill(collection, elements) {
       finish(new MemberSet(collection).fill(elements.map(({ name }) => name)));
     },
-    add: () => undefined,
   },
   zset: {
-    read: (collection) =>
-      new SortedSet(collection).slice().map(({ member, score }) => {
-        return { name: member, value: encodeScore(score) };
-      }),
+    list(collection) {
+      const members = new SortedSet(collection).slice();
+      return members.map(({ member, score }) => ({ name: member, value: encodeScore(score) }));
+    },
+    find(collection, name) {
+      const score = new SortedSet(collection).scoreOf(name);
+      return score === undefined ? undefined : encodeScore(score);
+    },
     fill(collection, elements) {
-      const scored = elements.map(({ name, value }) => {
+      const members = elements.map(({ name, value }) => {
         return { member: name, score: decodeScore(value) };
       });
-      finish(new SortedSet(collection).fill(scored.sort(compareScored)));
-    },
-    add(value, amount) {
-      const sum = decodeScore(value) + decodeScore(amount);
-      return Number.isNaN(sum) ? undefined : encodeScore(sum);
+      finish(new SortedSet(collection).fill(members.sort(compareScored)));
     },
   },
 };
 
-export function isElementType(type: CollectionType): type is ElementType {
+export function isMergeableType(type: CollectionType): type is MergeableType {
   return type in CONVERSIONS;
 }
 
-/**
- * Returns the type of a collection's value (envelope.ts) if its elements can be merged. They cannot
- * if it has another type, pages, or expiring fields. Throws BAD_BYTES.
- */
-export function elementTypeOf(value: Buffer): ElementType | undefined {
-  return decodeMergeable(value)?.type;
-}
-
-/** Returns undefined where elementTypeOf() does. The elements are views of `value`. */
-export function elementsOf(value: Buffer): Elements | undefined {
-  const head = decodeMergeable(value);
-  if (head === undefined) return undefined;
-  const { type } = head;
-  return { type, elements: CONVERSIONS[type].read(new Collection(head, ABSENT_PAGES, UNPAGED)) };
-}
-
-function decodeMergeable(value: Buffer): (Head & { readonly type: ElementType }) | undefined {
+/** Returns undefined if the value has another type, pages, or expiring fields. */
+export function mergeableTypeOf(value: Buffer): MergeableType | undefined {
   if (isPagedString({ value, isCollection: true })) return undefined;
-  const { head } = decodeValue(value);
-  const isWhole = head.expiries === undefined && head.roots.every(({ node }) => isLeaf(node));
-  return isWhole && isElementType(head.type) ? (head as Head & { type: ElementType }) : undefined;
+  const { expiries, roots, type } = decodeValue(value).head;
+  const isWhole = expiries === undefined && roots.every(({ node }) => isLeaf(node));
+  return isWhole && isMergeableType(type) ? type : undefined;
+}
+
+/** Returns the elements of a mergeable value in their order. They may be views of the value. */
+export function elementsOf(value: Buffer): Element[] {
+  const collection = open(value);
+  return conversionOf(collection).list(collection);
+}
+
+/** Returns the value of one element of a mergeable value, or undefined if it is absent. */
+export function elementOf(value: Buffer, name: Buffer): Buffer | undefined {
+  const collection = open(value);
+  return conversionOf(collection).find(collection, name);
+}
+
+export function elementCountOf(value: Buffer): number {
+  return countOfHead(decodeValue(value).head);
 }
 
 /**
- * Returns the value of a collection with these elements, whose names must be distinct. The bytes
- * depend neither on the order of the elements nor on the settings of the node.
+ * Returns the value of a collection with these elements, whose names must be distinct. It has no
+ * pages at any size, and depends on no setting. A small hash or set keeps the order of the elements.
  */
-export function encodeElements(type: ElementType, elements: readonly Element[]): Buffer {
+export function valueOfElements(type: MergeableType, elements: readonly Element[]): Buffer {
   const collection = Collection.create(type, ABSENT_PAGES, UNPAGED);
-  const sorted = elements.toSorted((a, b) => a.name.compare(b.name));
-  CONVERSIONS[type].fill(collection, sorted);
+  CONVERSIONS[type].fill(collection, elements);
   return encodeValue({ id: NO_PAGES, head: collection.savePages() });
 }
 
-/**
- * Adds to the value of an element, as HINCRBY, HINCRBYFLOAT and ZINCRBY do. An amount has the form
- * of a value, so this also sums amounts. Returns undefined unless both and their sum are numbers.
- */
-export function addToElement(
-  type: ElementType,
-  value: Buffer | undefined,
-  amount: Buffer,
-): Buffer | undefined {
-  return value === undefined ? amount : CONVERSIONS[type].add(value, amount);
+function open(value: Buffer): Collection {
+  return new Collection(decodeValue(value).head, ABSENT_PAGES, UNPAGED);
 }
 
-/** The sum of two integers is exact. It is a float for Redis if it does not fit into 64 bits. */
-function addTexts(value: Buffer, amount: Buffer): Buffer | undefined {
-  const first = integer64(value);
-  const second = integer64(amount);
-  if (first !== undefined && second !== undefined && isInteger64(first + second)) {
-    return Buffer.from(String(first + second), 'latin1');
-  }
-  const old = parseLongDouble(value.toString('latin1'));
-  const added = parseLongDouble(amount.toString('latin1'));
-  const sum = old === undefined || added === undefined ? 'infinite' : sumOf(old, added);
-  return sum === 'infinite' ? undefined : Buffer.from(formatLongDouble(sum), 'latin1');
+function conversionOf({ type }: Collection): Conversion {
+  assert(isMergeableType(type), 'only a hash, set or sorted set has named elements');
+  return CONVERSIONS[type];
+}
+
+function elementAt(entry: LazyEntry, skipped: number): Element {
+  return { name: entry.key(skipped), value: entry.value() };
+}
+
+function encodeScore(score: number): Buffer {
+  return Buffer.from(String(score).replace('Infinity', 'inf'), 'latin1');
+}
+
+/** Rounds to the nearest score. A text beyond the range of scores is an infinity. */
+function decodeScore(value: Buffer): number {
+  const score = Number(value.toString('latin1').replace(/inf$/, 'Infinity'));
+  assert(!Number.isNaN(score), 'a score is a number');
+  return score;
 }

@@ -58,13 +58,13 @@ export class Hash {
   /** Replaces the value and the expiry. As in Redis, setting the same value again is a write. */
   set(field: Buffer, value: Buffer, expiresAt?: number): void {
     this.#store(field, value, expiresAt);
-    this.#collection.edits?.write(field, value);
+    this.#collection.edits?.record('written', field);
   }
 
-  /** Like set(), for a value that is the sum of the previous value and `amount`. */
-  setSum({ key, value, expiresAt }: Field, amount: Buffer): void {
-    this.#store(key, value, expiresAt);
-    this.#collection.edits?.add(key, { sum: value, amount });
+  /** Like set(), for a value that is the sum of the previous value and an increment. */
+  setSum(field: Buffer, value: Buffer, expiresAt?: number): void {
+    this.#store(field, value, expiresAt);
+    this.#collection.edits?.record('incremented', field);
   }
 
   #store(field: Buffer, value: Buffer, expiresAt?: number): void {
@@ -116,7 +116,7 @@ export class Hash {
 
   #recordWrites(entries: readonly Entry[]): void {
     const { edits } = this.#collection;
-    if (edits !== undefined) for (const { key, value } of entries) edits.write(key, value);
+    if (edits !== undefined) for (const { key } of entries) edits.record('written', key);
   }
 
   /** Whether the entries have a few distinct fields, and fit into the compact encoding. */
@@ -137,7 +137,7 @@ export class Hash {
   /** Returns whether the field existed. */
   delete(field: Buffer): boolean {
     const existed = this.#fields.delete(field) || this.#expiring?.delete(field) === true;
-    if (existed) this.#collection.edits?.remove(field);
+    if (existed) this.#collection.edits?.record('removed', field);
     return existed;
   }
 

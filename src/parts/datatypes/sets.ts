@@ -59,7 +59,7 @@ export class MemberSet {
   /** A present member is written too, so that it survives a concurrent removal. */
   #recordWrites(members: readonly Buffer[]): void {
     const { edits } = this.#collection;
-    if (edits !== undefined) for (const member of members) edits.write(member);
+    if (edits !== undefined) for (const member of members) edits.record('written', member);
   }
 
   #add(member: Buffer): void {
@@ -89,7 +89,7 @@ export class MemberSet {
     this.#members.prefetch(members);
     const before = this.size;
     for (const member of members) {
-      if (this.#members.delete(member)) this.#collection.edits?.remove(member);
+      if (this.#members.delete(member)) this.#collection.edits?.record('removed', member);
     }
     return before - this.size;
   }
@@ -98,8 +98,7 @@ export class MemberSet {
   *pop(count: number, random: RandomIndexes): Steps<Buffer[]> {
     if (count >= this.size) {
       const members = yield* collectRanges(this.size, (start, end) => this.slice(start, end));
-      const { edits } = this.#collection;
-      if (edits !== undefined) for (const member of members) edits.remove(member);
+      for (const member of members) this.#collection.edits?.record('removed', member);
       this.#collection.tree(0).clear();
       return members;
     }

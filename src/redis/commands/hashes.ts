@@ -151,8 +151,7 @@ function addInteger(call: Call, keys: CollectionKeys): Reply {
   const areShort = typeof old === 'number' && typeof added === 'number';
   const sum = areShort ? old + added : BigInt(old) + BigInt(added);
   if (!isInteger64(sum)) fail('increment or decrement would overflow');
-  const value = Buffer.from(String(sum), 'latin1');
-  hash.setSum({ key: field, value, expiresAt: found?.expiresAt }, increment);
+  hash.setSum(field, Buffer.from(String(sum), 'latin1'), found?.expiresAt);
   keys.publish('hincrby', key);
   return sum;
 }
@@ -169,7 +168,7 @@ function addFloat(call: Call, keys: CollectionKeys): Reply {
   const sum = sumOf(old, added);
   if (sum === 'infinite') fail('increment would produce NaN or Infinity');
   const value = Buffer.from(formatLongDouble(sum), 'latin1');
-  hash.setSum({ key: field, value, expiresAt: found?.expiresAt }, increment);
+  hash.setSum(field, value, found?.expiresAt);
   keys.publish('hincrbyfloat', key);
   return value;
 }

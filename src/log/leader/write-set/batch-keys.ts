@@ -159,7 +159,8 @@ export class BatchKeys {
     const isInTransaction = source === 'transaction';
     const known = this.#settled(record);
     const isExact = coverage === 'all' || (isInTransaction && coverage === 'all-but-sloppy');
-    const decideOn = isExact ? decide : decideOnStaleCopy;
+    // In an active-active keyspace, a delete that finds nothing must erase no concurrent write.
+    const decideOn = isExact || keyspace.isActiveActive ? decide : decideOnStaleCopy;
     const shown = this.#asDecidedOn(record, known, request);
     const paged = this.strings.editPages(shown, request);
     const whole = paged ? shown : this.strings.withNeededBytes(shown, request);
@@ -195,6 +196,7 @@ export class BatchKeys {
         expiresAt,
         previous: head ?? previous,
         effect,
+        changes: decision.changes,
         isCollection,
       },
       order,

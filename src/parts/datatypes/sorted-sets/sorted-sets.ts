@@ -12,7 +12,6 @@
 // metadata is the u32 scan cursor of that cleaning, or empty.
 
 import type { Collection } from '../collection.ts';
-import { encodeScore } from '../element-edits.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../encoding-limits.ts';
 import { collectRanges, finish, type Steps } from '../steps.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from '../tree/hashed-tree.ts';
@@ -110,13 +109,9 @@ export class SortedSet {
 
   /** An unchanged score is written too, so that its member survives a concurrent removal. */
   #recordAdditions(elements: readonly Scored[], outcomes: AddOutcome[], options: AddOptions): void {
-    const { edits } = this.#collection;
+    const kind = options.isIncrement ? 'incremented' : 'written';
     for (const [at, outcome] of outcomes.entries()) {
-      if (!('score' in outcome)) continue;
-      const { member, score } = elements[at]!;
-      const value = encodeScore(outcome.score);
-      if (options.isIncrement) edits?.add(member, { sum: value, amount: encodeScore(score) });
-      else edits?.write(member, value);
+      if ('score' in outcome) this.#collection.edits?.record(kind, elements[at]!.member);
     }
   }
 
@@ -126,9 +121,9 @@ export class SortedSet {
       const batch = elements.slice(start, end);
       const keys = batch.map(({ member, score }) => orderKey(score, member));
       this.#order.append(keys.map((key) => ({ key, value: NO_BYTES })));
-      for (const { member, score } of batch) {
+      for (const { member } of batch) {
         this.#adaptEncoding(member);
-        this.#collection.edits?.write(member, encodeScore(score));
+        this.#collection.edits?.record('written', member);
       }
       return keys.map(indexEntryOf);
     });
@@ -144,7 +139,7 @@ export class SortedSet {
       if (score === undefined) continue;
       this.#order.delete(orderKey(score, member));
       if (this.#hasIndex) this.#index.delete(member);
-      this.#collection.edits?.remove(member);
+      this.#collection.edits?.record('removed', member);
     }
     if (this.size < before) this.#cleanIndex();
     return before - this.size;
@@ -154,7 +149,9 @@ export class SortedSet {
   removeRange({ start, end }: RankRange): void {
     if (start >= end) return;
     const { edits } = this.#collection;
-    if (edits !== undefined) for (const { member } of this.slice(start, end)) edits.remove(member);
+    if (edits !== undefined) {
+      for (const { member } of this.slice(start, end)) edits.record('removed', member);
+    }
     if (this.#hasIndex && end - start <= INDEX_EDITS_MAX) {
       const members = this.#order.map(start, end, keyAt, SCORE_BYTES);
       this.#prefetch(members, false);

@@ -17,9 +17,9 @@ import type { Execution, StoredPages } from '../../../dynamo/protocol/execution.
 import type { Change, LiveValue, PutExpiry } from '../../../dynamo/protocol/request.ts';
 import { readString, readStrings } from '../../../dynamo/protocol/string-values.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
-import { ElementEdits, type ElementType } from '../../../parts/datatypes/element-edits.ts';
+import { ElementEdits } from '../../../parts/datatypes/element-edits.ts';
 import { checkMergeable, unpagedSizes } from '../../../parts/datatypes/element-limit.ts';
-import { isElementType } from '../../../parts/datatypes/elements.ts';
+import { isMergeableType } from '../../../parts/datatypes/elements.ts';
 import {
   decodeEnvelope,
   decodeValue,
@@ -165,7 +165,7 @@ export class CollectionKeys {
   /** Like replace(), for a key that is missing. The elements of concurrent writes survive. */
   create(key: Buffer, type: CollectionType): Collection {
     const collection = this.replace(key, type);
-    if (this.#isMergeable(type)) collection.edits = new ElementEdits(type);
+    if (this.#isMergeable(type)) collection.edits = new ElementEdits();
     return collection;
   }
 
@@ -183,8 +183,8 @@ export class CollectionKeys {
     return collection;
   }
 
-  #isMergeable(type: CollectionType): type is ElementType {
-    return this.#transaction.keys.view().keyspace?.isActiveActive === true && isElementType(type);
+  #isMergeable(type: CollectionType): boolean {
+    return this.#transaction.keys.view().keyspace?.isActiveActive === true && isMergeableType(type);
   }
 
   /** Like read(), for a key of any type. A string is returned as its bytes. */
@@ -307,24 +307,24 @@ export class CollectionKeys {
   #save(opened: Opened): void {
     const { key, collection, pages, expiresAt } = opened;
     if (!collection.isChanged && expiresAt === 'keep') return;
-    const elements = collection.edits;
+    const changes = collection.edits;
     if (collection.isEmpty) {
       this.#forget(key);
       // A collection that was created in vain must not delete what a concurrent write has created.
-      if (elements !== undefined && opened.value === undefined) return;
-      if (this.#write(key, { kind: 'delete', elements })) this.publish('del', key);
+      if (changes !== undefined && opened.value === undefined) return;
+      if (this.#write(key, { kind: 'delete', changes })) this.publish('del', key);
       return;
     }
     if (opened.mergeableBytes !== undefined) {
       checkMergeable(collection, this.#execution.keyspace.name, opened.mergeableBytes);
       opened.mergeableBytes = collection.tree(0).bytes;
-      collection.edits = elements && new ElementEdits(elements.type);
+      collection.edits = changes && new ElementEdits();
     }
     // The pages get their id when the first of them is saved.
     const head = collection.savePages();
     const decoded = { id: pages.id, head };
     const value = encodeValue(decoded);
-    this.#write(key, { kind: 'put', value, expiresAt, isCollection: true, elements });
+    this.#write(key, { kind: 'put', value, expiresAt, isCollection: true, changes });
     this.#execution.heads.set(value, decoded, opened.value);
     opened.value = value;
     opened.expiresAt = 'keep';
@@ -370,7 +370,7 @@ export class CollectionKeys {
     const isMergeable = decoded.id === NO_PAGES && this.#isMergeable(type);
     const mergeableBytes = isMergeable ? (roots[0]?.bytes ?? 0) : undefined;
     const collection = new Collection(decoded.head, pages, sizesFor(mergeableBytes));
-    if (isMergeable) collection.edits = new ElementEdits(type);
+    if (isMergeable) collection.edits = new ElementEdits();
     const { replySize } = this.#transaction;
     replySize.elementBytes = Math.max(replySize.elementBytes, collection.averageElementBytes);
     this.#remember({ key, collection, pages, value, expiresAt: 'keep', mergeableBytes });
