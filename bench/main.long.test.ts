@@ -37,7 +37,7 @@ test('unknown options, invalid values and a missing rival are explained', () => 
 test('a large node is refused before any server starts if the disk has no room for it', () => {
   const { status, stderr } = run('large-node', '--systems', '1', '--sizes', '1mb,1000000gb');
   equal(status, 2);
-  match(stderr, /^The largest size needs 1,150,006\.0 GB of disk space, but .* has .* GB free/m);
+  match(stderr, /^The largest size needs 1,400,006\.0 GB of disk space, but .* has .* GB free/m);
 });
 
 test('--write is refused on a busy machine, and changes no page', async (t) => {

@@ -35,6 +35,7 @@ const DESCRIPTIONS = {
   'wait-seconds': 'the time between the event and the measurement',
   'down-after-ms': "the down-after-milliseconds of Valkey's Sentinels",
   'ttl-seconds': 'the time to live of a value',
+  overwrites: 'the number of random overwrites before the measurement, as a share of the keys',
   minutes: 'the duration of the sustained load',
   rate: 'operations per second; "half" is half the measured peak rate',
   rates: 'operations per second, one rate for each measurement',

@@ -1,7 +1,8 @@
-// Controls whether the tables of a system are in the page cache of the operating system. Other
-// files of the machine are not affected.
+// Controls and measures whether the tables of a system are in the page cache of the operating
+// system. Other files of the machine are not affected.
 
 import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { UsageError } from '../usage-error.ts';
@@ -54,6 +55,31 @@ export async function withColdPageCache<T>(system: System, load: () => Promise<T
   });
   const [result] = await Promise.all([loaded, dropRepeatedly()]);
   return result;
+}
+
+/** Returns the share of the tables' bytes that is in the page cache. It needs util-linux. */
+export async function measureCachedShare({ servers }: System): Promise<number> {
+  const fincore = ['fincore', '--bytes', '--noheadings', '--output', 'RES,SIZE'];
+  const directories = servers.map(({ directory }) => directory);
+  const args = [...directories, ...TABLES, '-exec', ...fincore, '{}', '+'];
+  // A compaction may remove a file after `find` has listed it.
+  const { stdout } = await execute('find', args).catch((error: { stdout: string }) => error);
+  let cachedBytes = 0;
+  let totalBytes = 0;
+  for (const [, cached, total] of stdout.matchAll(/(\d+) +(\d+)/g)) {
+    cachedBytes += Number(cached);
+    totalBytes += Number(total);
+  }
+  return cachedBytes / totalBytes;
+}
+
+/** Returns the bytes that the servers have fetched from the device since they started. */
+export function countDeviceBytes({ servers }: System): number {
+  let bytes = 0;
+  for (const { pid } of servers) {
+    bytes += Number(/^read_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);
+  }
+  return bytes;
 }
 
 async function runDdOnTables({ servers }: System, operands: readonly string[]): Promise<void> {

@@ -9,7 +9,8 @@ import { byteSize } from '../../src/tools/config/node-setting.ts';
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { fixed, megabytes, table } from '../cluster/markdown.ts';
 import { waitUntilIdle } from '../cluster/measurement.ts';
-import { take } from '../load/request.ts';
+import { countDeviceBytes, measureCachedShare } from '../cluster/page-cache.ts';
+import { take, type Workload } from '../load/request.ts';
 import { median } from '../median.ts';
 import { UsageError } from '../usage-error.ts';
 import { uniform } from '../workloads/distributions.ts';
@@ -24,11 +25,15 @@ const SETTLE_MS_MAX = 60_000;
 const MEMORY_POLL_MS = 250;
 /** The disk must hold the keys and indexes besides the values, and what the measurements write. */
 const DISK_FACTOR = 1.15;
+const COUNTED_GETS = 50_000;
 const DISK_MARGIN_BYTES = 6 * GIGABYTE;
 
 interface Figures {
   readonly loadSeconds: number;
+  readonly overwriteUs: number;
   readonly diskBytes: number;
+  readonly cachedShare: number;
+  readonly getDeviceBytes: number;
   readonly startCpuMs: number;
   readonly startSeconds: number;
   readonly openFiles: number;
@@ -53,6 +58,7 @@ interface Row {
 
 const ROWS: readonly Row[] = [
   { label: 'seconds to load', figure: 'loadSeconds', format: fixed },
+  { label: 'CPU µs per overwrite', figure: 'overwriteUs', format: fixed },
   { label: 'disk MB', figure: 'diskBytes', format: megabytes },
   { label: 'CPU ms until ready', figure: 'startCpuMs', format: fixed },
   { label: 'seconds until ready', figure: 'startSeconds', format: (value) => fixed(value, 2) },
@@ -61,6 +67,8 @@ const ROWS: readonly Row[] = [
   { label: 'peak resident MB', figure: 'peakBytes', format: megabytes },
   { label: '`GET` a second', figure: 'getRate', format: fixed },
   { label: 'CPU µs per `GET`', figure: 'getUs', format: (value) => fixed(value, 1) },
+  { label: 'device KB per `GET`', figure: 'getDeviceBytes', format: (b) => fixed(b / 1024, 1) },
+  { label: '% in the page cache', figure: 'cachedShare', format: (share) => fixed(100 * share) },
   { label: '`SET` a second', figure: 'setRate', format: fixed },
   { label: 'CPU µs per `SET`', figure: 'setUs', format: (value) => fixed(value, 1) },
 ];
@@ -72,6 +80,7 @@ export const largeNode: ClusterBenchmark = {
     sizes: '512mb,10gb',
     systems: '1,kvrocks',
     'value-bytes': '1024',
+    overwrites: '0.25',
     memory: '256mb',
     connections: '50',
     pipeline: '16',
@@ -89,7 +98,7 @@ export const largeNode: ClusterBenchmark = {
       .sort((one, other) => one.bytes - other.bytes);
     const mixedSeconds = 60 * options.positive('minutes');
     const creators = serverCreators(options);
-    checkFreeSpace(Math.max(...sizes.map(({ bytes }) => bytes)));
+    checkFreeSpace(Math.max(...sizes.map(({ bytes }) => bytes)), options.positive('overwrites'));
     const results: Result[] = [];
     for (const create of creators) {
       for (const { text, bytes } of sizes) {
@@ -105,9 +114,10 @@ export const largeNode: ClusterBenchmark = {
   },
 };
 
-function checkFreeSpace(dataBytes: number): void {
+function checkFreeSpace(dataBytes: number, overwrites: number): void {
   const { bavail, bsize } = statfsSync(tmpdir());
-  const neededBytes = DISK_FACTOR * dataBytes + Math.min(DISK_MARGIN_BYTES, 20 * dataBytes);
+  const storedBytes = (DISK_FACTOR + Math.min(1, overwrites)) * dataBytes;
+  const neededBytes = storedBytes + Math.min(DISK_MARGIN_BYTES, 20 * dataBytes);
   if (bavail * bsize >= neededBytes) return;
   const [needed, free] = [neededBytes, bavail * bsize].map((bytes) => fixed(bytes / GIGABYTE, 1));
   throw new UsageError(
@@ -129,13 +139,14 @@ async function measureServer(run: BenchmarkRun, subject: Subject): Promise<Figur
     run.activity = `${server.name}: loaded ${fixed(written)} of ${fixed(records.count)} keys`;
   });
   const loadSeconds = (performance.now() - loadStartMs) / 1_000;
+  const random = seededRandom('large-node');
+  const read = () => records.read(uniform(records.count, random));
+  const write = () => records.write(uniform(records.count, random));
+  const overwriteUs = await overwrite(run, subject, write);
   const diskBytes = (await server.diskUsage()).totalBytes;
   run.activity = `${server.name}: starting with ${fixed(records.count)} keys`;
   const start = await measureStarts(server);
 
-  const random = seededRandom('large-node');
-  const read = () => records.read(uniform(records.count, random));
-  const write = () => records.write(uniform(records.count, random));
   const sample = run.createTrial(server, take(VERIFIED_KEYS, read), 1);
   const { done, lastError, lastWrongReply } = await run.prepare('verifying keys', sample);
   if (done !== VERIFIED_KEYS) {
@@ -145,20 +156,37 @@ async function measureServer(run: BenchmarkRun, subject: Subject): Promise<Figur
   // Reads come first, because the compactions that follow writes would slow them.
   const pipeline = run.options.integer('pipeline');
   const get = await run.measure('`GET`', run.createTrial(server, read, pipeline));
+  const cachedShare = await measureCachedShare(server);
+  const deviceBytesBefore = countDeviceBytes(server);
+  await run.prepare('`GET`', run.createTrial(server, take(COUNTED_GETS, read), pipeline));
+  const getDeviceBytes = (countDeviceBytes(server) - deviceBytesBefore) / COUNTED_GETS;
   const set = await run.measure('`SET`', run.createTrial(server, write, pipeline));
   const mixed = run.createTrial(server, () => (random() < 0.5 ? read() : write()), pipeline);
   const loading = run.prepare('reads and writes', mixed, subject.mixedSeconds);
   const usage = await watchUsage(server, loading);
   run.recordProblems(`${server.name}: reads and writes`, await loading);
   const speed = { getRate: get.rate, getUs: get.serverUs, setRate: set.rate, setUs: set.serverUs };
-  return { loadSeconds, diskBytes, ...start, ...usage, ...speed };
+  const disk = { diskBytes, cachedShare, getDeviceBytes };
+  return { loadSeconds, overwriteUs, ...disk, ...start, ...usage, ...speed };
 }
 
-/** Restarts the server several times, and leaves it running. */
-async function measureStarts(server: SingleServer) {
-  // Background work that the load has left must not count as a part of a start.
+/**
+ * Lets the server's own compactions shape its tables, and leaves it running. Returns the CPU time
+ * of an overwrite in µs, including these compactions.
+ */
+async function overwrite(run: BenchmarkRun, { records, server }: Subject, write: Workload) {
   await server.start();
   await waitUntilIdle(server, SETTLE_MS_MAX);
+  const beforeMs = server.cpuMs();
+  const count = Math.ceil(run.options.positive('overwrites') * records.count);
+  const trial = run.createTrial(server, take(count, write), run.options.integer('pipeline'));
+  run.recordProblems(`${server.name}: overwrites`, await run.prepare('overwriting keys', trial));
+  await waitUntilIdle(server, SETTLE_MS_MAX);
+  return (1_000 * (server.cpuMs() - beforeMs)) / count;
+}
+
+/** Restarts the running server several times, and leaves it running. */
+async function measureStarts(server: SingleServer) {
   const cpuMs: number[] = [];
   const seconds: number[] = [];
   for (let start = 0; start < STARTS; start++) {
@@ -187,8 +215,7 @@ function describeConditions({ options, roundConditions, valueBytes }: BenchmarkR
   const memory = `\`--memory ${options.text('memory')}\``;
   const load = `${options.text('connections')} connections, P=${options.text('pipeline')}`;
   const kvrocks = [
-    'Kvrocks gets the keys in their order with `MSET`, without its log, so its tables do not',
-    'overlap at first. Its block cache is half of `--memory`.',
+    'Kvrocks gets the keys in their order with `MSET`. Its block cache is half of `--memory`.',
   ];
   return [
     `Values of ${fixed(valueBytes)} bytes, ${memory}, ${load}, ${roundConditions}.`,
@@ -197,6 +224,8 @@ function describeConditions({ options, roundConditions, valueBytes }: BenchmarkR
     '(the maximum, with sockets) are sampled under equal shares of reads and writes.',
     "Kvorum's tables are written directly, in the levels that compaction would leave.",
     ...(options.text('systems').includes('kvrocks') ? kvrocks : []),
+    `Then ${options.text('overwrites')} random overwrites for each key shape the tables.`,
+    'The share of the tables in the page cache is measured after the `GET`s.',
   ];
 }
 

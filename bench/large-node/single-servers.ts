@@ -135,8 +135,8 @@ export class SingleKvrocks extends SingleServer {
   }
 
   /**
-   * Kvrocks may hang if it gets SIGTERM right after its start. Nothing has been written since the
-   * load, so it has no log to replay after SIGKILL either.
+   * Kvrocks may hang if it gets SIGTERM right after its start. After SIGKILL, only its next start
+   * replays the log, and a median leaves that start out.
    */
   shutDown(): Promise<void> {
     return this.#server.kill();
