@@ -19,6 +19,8 @@
 //   a later topology, in which a slot may have moved   all held waiters are sent again
 //   a plain write to a key, or its expiry              that key is probed
 //   a later leader, or a lost majority                 one key is probed, and the batch is checked
+//
+// In an active-active keyspace ZADD needs no leader, so a changed sorted set is probed at once.
 
 import { assert } from '../../../base/assert.ts';
 import type { Timer } from '../../../base/host/host.ts';
@@ -62,6 +64,8 @@ export class Waiters {
   readonly #keys = new Map<string, BlockingKey>();
   /** The keys that the next review probes, because they have changed or could not be checked. */
   readonly #changed = new Set<BlockingKey>();
+  /** The changed keys that are probed at once, because a direct write may have added members. */
+  readonly #filled = new Set<BlockingKey>();
   /** The queues that are woken in portions. */
   readonly #backlog = new Set<WaitQueue>();
   readonly #wakeupSubmitter: Submitter = {
@@ -408,10 +412,24 @@ export class Waiters {
       expiresAt: Number.POSITIVE_INFINITY,
       unserved: undefined,
       obstacle: undefined,
-      stopListening: listeners.add(at, () => this.#changed.add(key)),
+      stopListening: listeners.add(at, () => this.#noteChange(key)),
     };
     this.#keys.set(name, key);
     return key;
+  }
+
+  /** Called in the middle of a write to the local copy, where no batch may begin. */
+  #noteChange(key: BlockingKey): void {
+    const { clock, view } = this.#dependencies.context;
+    const mayBeFilled = key.queues.has('zset') && view.keyspace(key.at.keyspace).isActiveActive;
+    if (mayBeFilled && this.#filled.size === 0) clock.after(0, () => this.#wakeFilled());
+    (mayBeFilled ? this.#filled : this.#changed).add(key);
+  }
+
+  #wakeFilled(): void {
+    const queues = [...this.#filled].flatMap(listQueues);
+    this.#filled.clear();
+    this.wakeAll(queues);
   }
 
   #enter(proposal: Proposal, wait: Wait): Waiter {

@@ -8,12 +8,11 @@ import { ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { appendTo } from '../../../base/lists/short-lists.ts';
-import { hasCounter } from '../../../dynamo/causality/counter.ts';
 import { isSameDot } from '../../../dynamo/causality/dot.ts';
 import { decodeObject, decodeObjectCopy } from '../../../dynamo/causality/object-format.ts';
 import { LOG, positionIn, termOf } from '../../../dynamo/causality/position.ts';
 import { EMPTY_OBJECT, latestOf } from '../../../dynamo/causality/siblings.ts';
-import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { isMerged, type StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { writeVector } from '../../../dynamo/causality/vector-format.ts';
 import { needsExpiryMark } from '../../../dynamo/objects/expiry-rules.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
@@ -338,6 +337,6 @@ function hasPlainWrite({ siblings }: StoredObject): boolean {
 /** Whether a merge has at most extended the context, as a follower's later watermark does. */
 function haveSameValues(before: StoredObject, after: StoredObject): boolean {
   if (before === after) return true;
-  if (hasCounter(after) || before.siblings.length !== after.siblings.length) return false;
+  if (isMerged(after) || before.siblings.length !== after.siblings.length) return false;
   return before.siblings.every(({ dot }, index) => isSameDot(dot, after.siblings[index]!.dot));
 }

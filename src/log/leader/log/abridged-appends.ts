@@ -7,10 +7,10 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { hasCounter } from '../../../dynamo/causality/counter.ts';
 import { isSameDot } from '../../../dynamo/causality/dot.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { LOG } from '../../../dynamo/causality/position.ts';
+import { isMerged } from '../../../dynamo/causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { AppendRequest, LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
@@ -143,9 +143,9 @@ function tryFillIn(entry: LogEntry, value: RepeatedValue, object: Buffer | undef
   return bytes !== undefined;
 }
 
-/** A write keeps its value, unless it is merged with a counter or becomes an empty stub. */
+/** A write keeps its value, unless it is merged with other writes or becomes an empty stub. */
 function findValue(encoded: Buffer, { dot, length, time }: RepeatedValue): Buffer | undefined {
   const object = decodeObject(encoded);
   const write = object.siblings.find((each) => isSameDot(each.dot, dot) && each.time === time);
-  return write?.value.length === length && !hasCounter(object) ? write.value : undefined;
+  return write?.value.length === length && !isMerged(object) ? write.value : undefined;
 }

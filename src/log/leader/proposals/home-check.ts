@@ -8,8 +8,8 @@
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { hasCounter } from '../../../dynamo/causality/counter.ts';
 import { decodeObject, readContext } from '../../../dynamo/causality/object-format.ts';
+import { isMerged } from '../../../dynamo/causality/stored-object.ts';
 import { readVector, writeVector } from '../../../dynamo/causality/vector-format.ts';
 import {
   EMPTY_VECTOR,
@@ -169,6 +169,6 @@ function writeContext(w: ByteWriter, { key, slot }: SlotKey, context: VersionVec
  */
 function dotsOf(encoded: Buffer): VersionVector {
   const object = decodeObject(encoded);
-  if (hasCounter(object)) return object.context;
+  if (isMerged(object)) return object.context;
   return object.siblings.reduce((dots, { dot }) => mergeVectors(dots, [dot]), EMPTY_VECTOR);
 }

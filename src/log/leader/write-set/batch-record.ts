@@ -7,9 +7,8 @@
 import { toByteString } from '../../../base/byte-strings.ts';
 import { type ByteWriter, LOOP_BYTES_MAX } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
-import { hasCounter } from '../../../dynamo/causality/counter.ts';
 import { isSameDot } from '../../../dynamo/causality/dot.ts';
-import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { isMerged, type StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { MergedValues } from '../../../dynamo/objects/merged-values.ts';
 import type { KeyAt, SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
@@ -90,8 +89,7 @@ export abstract class BatchRecord<Version = unknown> implements SlotAt {
   findRepeatedValue(logged: StoredObject, end: number): RepeatedValue | undefined {
     const last = logged.siblings[logged.siblings.length - 1];
     if (last === undefined || last.value.length < SUFFIX_BYTES_MIN) return undefined;
-    if (this.object === undefined || hasCounter(this.object) || hasCounter(logged))
-      return undefined;
+    if (this.object === undefined || isMerged(this.object) || isMerged(logged)) return undefined;
     const { value } = last;
     const earlier = this.object.siblings.find((each) => each.value.equals(value));
     // A version is logged unchanged only because followers may lack it.

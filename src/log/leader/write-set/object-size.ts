@@ -7,13 +7,15 @@ import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 const HEAD_BYTES_MAX = 8;
 const CONTEXT_ENTRY_BYTES_MAX = 17;
 const SIBLING_BYTES_MAX = 56;
+const TABLE_LENGTH_BYTES_MAX = 5;
 const COUNTER_BYTES_MAX = 41;
 const CONTRIBUTION_BYTES_MAX = 84;
 
 export function encodedBytesMax({ context, siblings }: StoredObject): number {
   let bytes = HEAD_BYTES_MAX + CONTEXT_ENTRY_BYTES_MAX * context.length;
-  for (const { counter, value } of siblings) {
+  for (const { counter, table, value } of siblings) {
     bytes += SIBLING_BYTES_MAX + value.length;
+    if (table !== undefined) bytes += TABLE_LENGTH_BYTES_MAX + table.length;
     if (counter !== undefined)
       bytes += COUNTER_BYTES_MAX + CONTRIBUTION_BYTES_MAX * counter.contributions.length;
   }

@@ -36,10 +36,11 @@ export function versionOf(read: KnownOutcome): string {
 
 /**
  * Whether a key has the values that were read earlier. A merged value has the dot of only one of
- * its siblings, so in a keyspace with a merge function the contexts are compared instead.
+ * its writes, so in a keyspace that merges values the contexts are compared instead.
  */
 function hasSameValues(keyspace: Keyspace, earlier: KeyVersion, read: KnownOutcome) {
-  if (keyspace.merge === undefined) return versionOf(read) === earlier.version;
+  const mergesValues = keyspace.merge !== undefined || keyspace.isActiveActive;
+  if (!mergesValues) return versionOf(read) === earlier.version;
   if (read.kind === 'missing') return earlier.version === '';
   return descends(earlier.context, read.context);
 }
