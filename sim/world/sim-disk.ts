@@ -191,13 +191,15 @@ class SimDiskFile implements DiskFile {
     });
   }
 
-  read(offset: number, length: number): Promise<Buffer> {
+  read(offset: number, length: number, room?: Buffer): Promise<Buffer> {
     this.#directory.countRead(this.name, length);
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.readMs);
     return this.#perform(delayMs, `read ${length} of ${this.name} at ${offset}`, () => {
       checkFault(this.#directory, this.name, READING);
       if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
-      return this.#file.read(offset, length);
+      const bytes = this.#file.read(offset, length);
+      const fits = room !== undefined && bytes.length <= room.length;
+      return fits ? room.subarray(0, bytes.copy(room)) : bytes;
     });
   }
 

@@ -246,6 +246,12 @@ export class ByteReader {
     this.#at = at;
   }
 
+  /** Makes the reader read other bytes, so that one reader serves many records. */
+  pointAt(bytes: Buffer, at: number): void {
+    this.#bytes = bytes;
+    this.#at = at;
+  }
+
   get at(): number {
     return this.#at;
   }

@@ -74,6 +74,7 @@ const PURE: readonly string[] = [
   'src/parts/storage/compaction/reclaim-plan.ts',
   'src/parts/storage/compaction/relocation.ts',
   'src/parts/storage/drop-map.ts',
+  'src/parts/storage/entry-span.ts',
   'src/parts/storage/expiry-filter.ts',
   'src/parts/storage/sstable/block-addresses.ts',
   'src/parts/storage/sstable/block-cache.ts',

@@ -21,7 +21,7 @@ export const TRANSFER_MUTANTS: readonly Mutant[] = [
   {
     name: "a table has the keys that the receiver's watermark covers",
     file: 'src/dynamo/replication/transfer/table-contents.ts',
-    text: 'if (context === undefined) return object;',
-    becomes: 'if (context !== null) return object;',
+    text: 'if (context === undefined) return true;',
+    becomes: 'if (context !== null) return true;',
   },
 ];

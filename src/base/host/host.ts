@@ -140,8 +140,11 @@ export interface DiskFile {
   size(): number;
   /** Appends the bytes. The buffer must not change until the promise settles. */
   append(bytes: Buffer): Promise<void>;
-  /** Reads `length` bytes from `offset` into new memory; fewer only at the end of the file. */
-  read(offset: number, length: number): Promise<Buffer>;
+  /**
+   * Reads `length` bytes from `offset`; fewer only at the end of the file. The result is new
+   * memory, or may be a view of `room` if the bytes fit there.
+   */
+  read(offset: number, length: number, room?: Buffer): Promise<Buffer>;
   /**
    * Reads synchronously into `into` if the bytes are probably in memory. Returns the number of
    * bytes read, which is less than requested only at the end of the file, or undefined if the disk

@@ -1,16 +1,17 @@
 // The marks of stored objects, by which background work finds its few entries among all others
 // without reading those (ScanLimits.marks). Tables contain these bits, so they must never change.
 
-import { ByteReader } from '../../base/bytes.ts';
+import { ByteReader, type ByteSpan } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { hasExpiriesAt } from '../../parts/datatypes/envelope.ts';
 import type { ScanLimits } from '../../parts/storage/engine.ts';
+import { KeySpan } from '../../parts/storage/engine-key.ts';
 import { decodeObject, readVersion } from '../causality/object-format.ts';
 import { PlainObject } from '../causality/plain-object.ts';
 import { deadFrom } from '../causality/siblings.ts';
 import { hasExpiringHead } from '../objects/expiring-head.ts';
-import { isPage, PAGE_KEY_BYTES } from '../protocol/page-keys.ts';
+import { isPageSpan, PAGE_KEY_BYTES } from '../protocol/page-keys.ts';
 
 /** An object that is deleted, has expired or will expire. */
 export const DYING_MARK = 1;
@@ -28,21 +29,26 @@ export const DYING_SCAN_LIMITS: ScanLimits = {
 };
 
 const plain = new PlainObject();
+const key = new KeySpan();
 
 export function marksOfKey(slot: Slot, bytes: Buffer, from: number): number {
   if (bytes.length - from !== PAGE_KEY_BYTES) return 0;
-  return isPage({ slot, key: bytes.subarray(from) }) ? PAGE_MARK : 0;
+  key.pointAt(bytes, from, PAGE_KEY_BYTES);
+  key.slot = slot;
+  return isPageSpan(key) ? PAGE_MARK : 0;
 }
 
 /**
  * `isPrefix` means that `value` is the version of an object that is not a collection, or empty. An
  * object that is unknown or invalid gets both marks, so that the scans still come across it.
  */
-export function marksOfObject(value: Buffer, isPrefix: boolean): number {
+export function marksOfObject(span: ByteSpan, isPrefix: boolean): number {
   // Every entry of every flush and compaction passes here, so typical entries are not decoded.
-  if (!isPrefix && plain.readAnyType(value, 0, value.length) && !mayHaveExpiringFields(plain)) {
+  const isPlain = !isPrefix && plain.readAnyType(span.bytes, span.from, span.length);
+  if (isPlain && !mayHaveExpiringFields(plain)) {
     return plain.isTombstone || plain.expiresAt !== 0 ? DYING_MARK : 0;
   }
+  const value = span.view();
   try {
     const object = isPrefix ? undefined : decodeObject(value);
     const isDying =

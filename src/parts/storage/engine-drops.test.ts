@@ -316,7 +316,8 @@ test('doctor reports drops and does not read the tables that they hide', async (
   await fill(server, again, 40);
   await server.settle(again.drop(slots(100, 100)).durable);
   const { flushes } = again.stats();
-  for (let n = 0; n < 6; n++) await server.settle(again.write([put('x', VALUE, 9)]).durable);
+  // The crash must come right after the flush, before a compaction has applied the drop.
+  for (let n = 0; n < 6; n++) again.write([put('x', VALUE, 9)]).durable.catch(() => undefined);
   await server.world.runUntil(() => again.stats().flushes > flushes);
   const manifest = (await runDoctor()).findings.find(({ file }) => file === 'manifest');
   match(manifest?.what ?? '', /excluding data hidden by 1 drops/);

@@ -3,15 +3,10 @@
 // filter to the background jobs and the expiry horizon to the engine. The filter also chooses the
 // prefix of a large value that stays in the table, and marks the entries that scans must find.
 
+import type { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import {
-  ALL_MARKS,
-  NEVER,
-  TABLE_KEY_PREFIX_BYTES,
-  type TableEntry,
-  type TableKey,
-  VALUE,
-} from './table-entry.ts';
+import type { EntrySpan } from './entry-span.ts';
+import { ALL_MARKS, NEVER, TABLE_KEY_PREFIX_BYTES, type TableKey, VALUE } from './table-entry.ts';
 import type { ValueMetadata } from './values/value-pointer.ts';
 
 export { NEVER, TABLE_KEY_PREFIX_BYTES };
@@ -22,7 +17,7 @@ export { NEVER, TABLE_KEY_PREFIX_BYTES };
  */
 export interface ExpiryFilter {
   /** Returns the earliest horizon at which strip() would shorten the value, or NEVER. */
-  expiryOf(keyspace: KeyspaceNumber, value: Buffer): number;
+  expiryOf(keyspace: KeyspaceNumber, value: ByteSpan): number;
   /**
    * Returns the value without the parts that have expired by `horizonMs`. The result replaces the
    * value under the same sequence, so it must have the same effect on its slot's key count and
@@ -35,7 +30,7 @@ export interface ExpiryFilter {
    * Returns eight bits for ScanLimits.marks. Of a large value, `value` is the prefix, which may be
    * empty. An entry may have more marks than it needs, but never fewer.
    */
-  marksOf(key: TableKey, value: Buffer, isPrefix: boolean): number;
+  marksOf(key: TableKey, value: ByteSpan, isPrefix: boolean): number;
 }
 
 export const NO_EXPIRY: ExpiryFilter = {
@@ -57,28 +52,23 @@ export class ExpiryStripper {
   }
 
   /**
-   * Returns the earliest expiry in `entry`, which must hold an inline value rather than a pointer.
-   */
-  expiryOf({ key, value }: TableEntry): number {
-    return this.filter.expiryOf(key[0] as KeyspaceNumber, value);
-  }
-
-  /**
    * Returns the expiry and prefix to store in a pointer to the entry's value, which must be inline.
    */
-  metadataOf(entry: TableEntry): ValueMetadata {
-    const { key, value } = entry;
-    const prefix = value.subarray(0, this.filter.prefixLengthOf(key[0] as KeyspaceNumber, value));
-    return { expiresAt: this.expiryOf(entry), prefix };
+  metadataOf({ key, value }: EntrySpan): ValueMetadata {
+    const keyspace = key[0] as KeyspaceNumber;
+    const bytes = value.view();
+    const prefix = bytes.subarray(0, this.filter.prefixLengthOf(keyspace, bytes));
+    return { expiresAt: this.filter.expiryOf(keyspace, value), prefix };
   }
 
-  /** Returns `entry` itself if it is a removal or a pointer, or if nothing in it has expired. */
-  strip(entry: TableEntry): TableEntry {
-    if (entry.kind !== VALUE || this.horizonMs === 0) return entry;
-    if (this.expiryOf(entry) > this.horizonMs) return entry;
-    const { key, sequence } = entry;
-    const value = this.filter.strip(key[0] as KeyspaceNumber, entry.value, this.horizonMs);
-    this.bytesStripped += entry.value.length - value.length;
-    return { key, kind: VALUE, sequence, value };
+  /** Points the entry at its value without the expired parts. Returns whether there were any. */
+  strip({ key, kind, value }: EntrySpan): boolean {
+    if (kind !== VALUE || this.horizonMs === 0) return false;
+    const keyspace = key[0] as KeyspaceNumber;
+    if (this.filter.expiryOf(keyspace, value) > this.horizonMs) return false;
+    const stripped = this.filter.strip(keyspace, value.view(), this.horizonMs);
+    this.bytesStripped += value.length - stripped.length;
+    value.pointAt(stripped);
+    return true;
   }
 }

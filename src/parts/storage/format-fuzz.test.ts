@@ -22,6 +22,7 @@ import {
   entriesUpTo,
   entry,
   removal as removed,
+  spanOf,
 } from '../../../test/support/storage/test-table.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
@@ -106,7 +107,7 @@ function blockOf(entries: readonly TableEntry[]): Buffer {
   for (const each of entries) {
     let shared = 0;
     while (shared < last.length && last[shared] === each.key[shared]) shared += 1;
-    writer.add(each, shared);
+    writer.add(spanOf(each), shared);
     last = Buffer.from(each.key);
   }
   return Buffer.from(writer.finish());

@@ -7,6 +7,7 @@ import type { Disk } from '../../../src/base/host/host.ts';
 import { OBJECT_FILTER } from '../../../src/cluster/node/expiry/object-filter.ts';
 import { ChangeView } from '../../../src/parts/storage/change-view.ts';
 import type { Put } from '../../../src/parts/storage/engine-key.ts';
+import { EntrySpan } from '../../../src/parts/storage/entry-span.ts';
 import { readIdentity, writeIdentity } from '../../../src/parts/storage/files/identity-file.ts';
 import { segmentNumberOf } from '../../../src/parts/storage/log/log-format.ts';
 import { LogSegment } from '../../../src/parts/storage/log/log-segment.ts';
@@ -40,17 +41,20 @@ export class DirectTables {
     try {
       const options = { compression: false, expectedEntries, expiry: OBJECT_FILTER };
       const writer = new TableWriter(file, number, options);
+      const entry = new EntrySpan();
       const change = new ChangeView();
       for (const put of puts) {
         this.#sequence += 1;
         this.#summary.apply(change.of(put));
         const key = tableKeyOf(put);
-        const writing = writer.add({
-          key,
-          kind: VALUE,
-          sequence: this.#sequence,
-          value: put.value,
-        });
+        const writing = writer.add(
+          entry.of({
+            key,
+            kind: VALUE,
+            sequence: this.#sequence,
+            value: put.value,
+          }),
+        );
         if (writing !== undefined) await writing;
       }
       this.#tables.push({ ...(await writer.finish()), level, droppedUpTo: 0 });

@@ -7,6 +7,7 @@ import { BlockWriter } from '../../../src/parts/storage/sstable/block.ts';
 import { FilterWriter, hashOfTableKey } from '../../../src/parts/storage/sstable/filter.ts';
 import { encodeFooter } from '../../../src/parts/storage/sstable/sstable-format.ts';
 import { REMOVAL, type TableEntry } from '../../../src/parts/storage/table-entry.ts';
+import { spanOf } from './test-table.ts';
 
 export function encodeEarlierFilter(entries: readonly TableEntry[]): Buffer {
   const filter = new FilterWriter(entries.length);
@@ -44,7 +45,7 @@ export function encodeEarlierTable(
   let firstKey: Buffer | undefined;
   for (const [at, entry] of entries.entries()) {
     firstKey ??= entry.key;
-    block.add(entry, countShared(entry.key, entries[at - 1]?.key));
+    block.add(spanOf(entry), countShared(entry.key, entries[at - 1]?.key));
     if (!block.isFull && at < entries.length - 1) continue;
     blocks.push({ key: firstKey, length: append(block.finish()) });
     firstKey = undefined;

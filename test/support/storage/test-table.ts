@@ -2,6 +2,8 @@
 
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import type { Disk } from '../../../src/base/host/host.ts';
+import { EntrySpan } from '../../../src/parts/storage/entry-span.ts';
+import type { MergeSource } from '../../../src/parts/storage/merge/entry-merge.ts';
 import { BlockCache } from '../../../src/parts/storage/sstable/block-cache.ts';
 import { hashOfTableKey } from '../../../src/parts/storage/sstable/filter.ts';
 import {
@@ -44,7 +46,7 @@ export class TestTables {
     const { compression = false, expectedEntries = entries.length } = options;
     const file = await this.disk.create(tableName(number));
     const writer = new TableWriter(file, number, { compression, expectedEntries });
-    for (const entry of entries) await writer.add(entry);
+    for (const entry of entries) await writer.add(spanOf(entry));
     const info = await writer.finish();
     await file.close();
     await this.disk.syncDirectory();
@@ -75,6 +77,20 @@ export class TestTables {
 export function entry(key: string, value: string | Buffer, sequence = 1): TableEntry {
   const bytes = typeof value === 'string' ? Buffer.from(value, 'latin1') : value;
   return { key: Buffer.from(key, 'latin1'), kind: VALUE, sequence, value: bytes };
+}
+
+export function spanOf(entry: TableEntry): EntrySpan {
+  return new EntrySpan().of(entry);
+}
+
+export function copyOf({ key, kind, sequence, value }: EntrySpan): TableEntry {
+  return { key: Buffer.from(key), kind, sequence, value: Buffer.from(value.view()) };
+}
+
+export async function drainSource(source: MergeSource): Promise<TableEntry[]> {
+  const entries: TableEntry[] = [];
+  while (await source.next()) entries.push(copyOf(source.entry));
+  return entries;
 }
 
 export function removal(key: string, sequence = 1): TableEntry {

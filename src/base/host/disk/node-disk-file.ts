@@ -65,9 +65,11 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
     });
   }
 
-  async read(offset: number, length: number): Promise<Buffer> {
+  async read(offset: number, length: number, room?: Buffer): Promise<Buffer> {
     noteTraffic(length);
-    const bytes = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, this.#size - offset)));
+    const count = Math.max(0, Math.min(length, this.#size - offset));
+    const fits = room !== undefined && count <= room.length;
+    const bytes = fits ? room.subarray(0, count) : Buffer.allocUnsafeSlow(count);
     let done = 0;
     while (done < bytes.length) {
       const bytesRead = await this.#readInto(bytes, done, offset + done);

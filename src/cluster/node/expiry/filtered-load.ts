@@ -1,7 +1,7 @@
 // A node's background jobs for a load (keyspace/load/). "load" turns a batch into records, and
 // "build" is the engine's job that writes them into a table, with the rules for objects.
 
-import { asBuffer } from '../../../base/bytes.ts';
+import { asBuffer, ByteSpan } from '../../../base/bytes.ts';
 import type { JobBody } from '../../../base/host/host.ts';
 import {
   ContentsCounter,
@@ -20,11 +20,13 @@ export const runJob: JobBody = async (disk, request, pace) => {
   const select = mergeWithAbsent(rules);
   const counter = new ContentsCounter(rules);
   const stamper = new RecordStamper(asBuffer(rules.records), rules);
+  const object = new ByteSpan();
   const readEntry = () => {
     while (stamper.next()) {
       const { key } = stamper;
-      const value = select(key, stamper.object);
-      if (value === undefined) continue;
+      object.pointAt(stamper.object);
+      if (!select(key, object)) continue;
+      const value = object.view();
       counter.add(key, value, false);
       return { key, value };
     }

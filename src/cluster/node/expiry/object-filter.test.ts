@@ -1,6 +1,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { actorOf } from '../../../dynamo/causality/dot.ts';
 import { firstStrippableMs, stripExpired } from '../../../dynamo/causality/expired-values.ts';
@@ -28,13 +29,24 @@ const objects = fc.array(siblings, { maxLength: 2 }).map((all) => {
   }, EMPTY_OBJECT);
 });
 
+/** Returns a span in the middle of a larger buffer, as a value lies in its block. */
+function spanOf(bytes: Buffer): ByteSpan {
+  const span = new ByteSpan();
+  span.pointAt(
+    Buffer.concat([Buffer.alloc(3, 0xff), bytes, Buffer.alloc(3, 0xff)]),
+    3,
+    bytes.length,
+  );
+  return span;
+}
+
 test('the filter on encoded bytes matches stripExpired() on objects', () => {
   const property = fc.property(objects, times, (object, horizonMs) => {
     const bytes = encodeObject(object);
-    equal(OBJECT_FILTER.expiryOf(KEYSPACE, bytes), firstStrippableMs(object));
+    equal(OBJECT_FILTER.expiryOf(KEYSPACE, spanOf(bytes)), firstStrippableMs(object));
     const stripped = encodeObject(stripExpired(object, horizonMs));
     deepEqual(OBJECT_FILTER.strip(KEYSPACE, bytes, horizonMs), stripped);
-    equal(OBJECT_FILTER.expiryOf(HINTS_KEYSPACE, bytes), NEVER);
+    equal(OBJECT_FILTER.expiryOf(HINTS_KEYSPACE, spanOf(bytes)), NEVER);
   });
   fc.assert(property, { numRuns: 400 });
 });
@@ -48,7 +60,7 @@ test('a collection is marked by its own expiry and by those of its fields', () =
     const dot = { actor: actorOf(1, 1), counter: 3 };
     const facts = { dot, time: 9, expiresAt, isTombstone: false, isCollection: true } as const;
     const object = writeSibling(EMPTY_OBJECT, [], { ...facts, value: encodeValue({ id, head }) });
-    return OBJECT_FILTER.marksOf(Buffer.alloc(4), encodeObject(object), false);
+    return OBJECT_FILTER.marksOf(Buffer.alloc(4), spanOf(encodeObject(object)), false);
   };
   // The id 3 equals the format of a head with expiries, and the last id takes several bytes.
   for (const id of [0, 3, 2 ** 40]) {

@@ -29,7 +29,8 @@ export interface SendRules {
 
 /**
  * Returns a function that merges an object into the absent key of the receiver, as the receiver
- * would. It returns undefined for an object that a purge or a flush has made obsolete there.
+ * would. It points `object` at the result, or returns false if a purge or a flush has made the
+ * object obsolete there.
  */
 export function mergeWithAbsent({ isLinearizable, watermarks }: SendRules) {
   const bySlot = new Map(watermarks.map(({ slot, watermark }) => [slot as number, watermark]));
@@ -38,18 +39,19 @@ export function mergeWithAbsent({ isLinearizable, watermarks }: SendRules) {
   const plain = new PlainObject();
   let lastSlot = -1;
   let isAbsentPlain = false;
-  return (tableKey: Buffer, object: Buffer): Buffer | undefined => {
+  return (tableKey: Buffer, object: ByteSpan): boolean => {
     const slot = slotOf(tableKey);
     const context = bySlot.get(slot);
-    if (context === undefined) return object;
+    if (context === undefined) return true;
     if (slot !== lastSlot) isAbsentPlain = absent.readAbsent(context);
     lastSlot = slot;
-    const isPlain = isAbsentPlain && plain.readAnyType(object, 0, object.length);
-    if (isPlain && isReplacedBy(absent, plain)) return object;
-    const theirs = decodeObject(object);
+    const isPlain = isAbsentPlain && plain.readAnyType(object.bytes, object.from, object.length);
+    if (isPlain && isReplacedBy(absent, plain)) return true;
+    const theirs = decodeObject(object.view());
     const merged = merge({ context, siblings: [] }, theirs);
-    if (merged.siblings.length === 0) return undefined;
-    return merged === theirs ? object : encodeObject(merged);
+    if (merged.siblings.length === 0) return false;
+    if (merged !== theirs) object.pointAt(encodeObject(merged));
+    return true;
   };
 }
 
@@ -89,6 +91,7 @@ export class ContentsCounter {
   readonly #slots = new Map<number, SlotContents>();
   readonly #plain = new PlainObject();
   readonly #key = new ByteSpan();
+  readonly #object = new ByteSpan();
   readonly #digest = new DigestSum();
   #time: HybridTime = 0;
   #ownDot: Dot | undefined;
@@ -109,7 +112,8 @@ export class ContentsCounter {
       !isPrefix && plain.readAnyType(object, 0, object.length) && !mayHaveExpiringFields(plain);
     const deadFromMs = isPlain ? this.#notePlain(sums) : this.#noteVersion(sums, object);
     const keyMarks = marksOfKey(sums.slot, tableKey, TABLE_KEY_PREFIX_BYTES);
-    sums.marks |= keyMarks | (isPlain ? 0 : marksOfObject(object, isPrefix));
+    this.#object.pointAt(object);
+    sums.marks |= keyMarks | (isPlain ? 0 : marksOfObject(this.#object, isPrefix));
     if (deadFromMs > 0 && keyMarks !== PAGE_MARK) sums.count += 1;
     if (deadFromMs !== NEVER) sums.dyingCount += 1;
     sums.deadFromMs = Math.min(sums.deadFromMs, deadFromMs);

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../../sim/world/sim-host.ts';
+import { spanOf } from '../../../../test/support/storage/test-table.ts';
 import { hasCode } from '../../../base/errors.ts';
 import type { Disk, Host, JobPace } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -34,7 +35,7 @@ async function write(
   const writer = new TableWriter(file, table.number, options);
   for (const key of keys) {
     const value = Buffer.from(kind === VALUE ? `${sequence}`.repeat(100) : '');
-    await writer.add({ key: keyOf(key), kind, sequence, value });
+    await writer.add(spanOf({ key: keyOf(key), kind, sequence, value }));
   }
   const info = await writer.finish();
   await file.close();
@@ -259,13 +260,15 @@ test('a full disk fails with DISK_FULL and leaves nothing behind', async () => {
 async function fillWithPointers(disk: Disk): Promise<TableInfo> {
   const file = await disk.create(tableName(1));
   const writer = new TableWriter(file, 1, { compression: false, expectedEntries: 3 });
-  await writer.add({ key: keyOf(0), kind: VALUE, sequence: 1, value: Buffer.from('small') });
+  await writer.add(
+    spanOf({ key: keyOf(0), kind: VALUE, sequence: 1, value: Buffer.from('small') }),
+  );
   for (const number of [3, 4]) {
     const valueWriter = new ValueFileWriter(disk, { takeNumber: () => number });
     const pointer = await valueWriter.put(Buffer.alloc(1000, `value ${number}, `));
     await valueWriter.finish();
     const entry = { key: keyOf(number), kind: VALUE, sequence: 1, value: Buffer.alloc(0) } as const;
-    await writer.add(toPointerEntry(entry, pointer));
+    await writer.add(spanOf(toPointerEntry(entry, pointer)));
   }
   const info = { ...(await writer.finish()), level: 20, droppedUpTo: 0 };
   await file.close();

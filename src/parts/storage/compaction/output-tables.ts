@@ -1,23 +1,25 @@
 // Writes the output of a compaction: tables that are split as planned, and value files with the
-// relocated values. At most one file of each type is open at a time. Dropped entries and removals
-// that have nothing left to hide are filtered out here, and expired values are stripped.
+// relocated values. At most one file of each type is open at a time. Removals that have nothing
+// left to hide are filtered out here, and expired values are stripped.
 
 import type { Disk, DiskFile } from '../../../base/host/host.ts';
-import { type Drop, type DropMap, NO_DROPS } from '../drop-map.ts';
+import type { Drop } from '../drop-map.ts';
 import type { RemovalRetention } from '../engine.ts';
+import type { EntrySpan } from '../entry-span.ts';
 import type { ExpiryStripper } from '../expiry-filter.ts';
+import type { MergeOutput } from '../merge/paced-merge.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import {
+  compareTableKeys,
   POINTER,
   REMOVAL,
-  type TableEntry,
   type TableInfo,
   type TableKey,
   tableName,
   type ValueUse,
 } from '../table-entry.ts';
 import { type MovedValues, ValueMover, type ValueMoves } from '../values/value-mover.ts';
-import { decodePointer, UseCounter } from '../values/value-pointer.ts';
+import { PointerFields, UseCounter } from '../values/value-pointer.ts';
 import type { PlannedOutput } from './compaction-plan.ts';
 import { isRetained } from './removal-retention.ts';
 
@@ -56,14 +58,14 @@ export interface Outputs {
   readonly droppedValues: readonly ValueUse[];
 }
 
-export class OutputTables {
+export class OutputTables implements MergeOutput {
   readonly #disk: Disk;
   readonly #job: OutputRequest;
-  readonly #drops: DropMap;
   readonly #mover: ValueMover;
   readonly #stripper: ExpiryStripper;
   readonly #expectedEntries: number;
   readonly #droppedValues = new UseCounter();
+  readonly #pointer = new PointerFields();
   readonly #names: string[] = [];
   readonly #infos: TableInfo[] = [];
   /** Index in `job.outputs` of the range that is being written. */
@@ -78,7 +80,6 @@ export class OutputTables {
   constructor(disk: Disk, job: OutputRequest, stripper: ExpiryStripper) {
     this.#disk = disk;
     this.#job = job;
-    this.#drops = NO_DROPS.with(job.drops);
     this.#mover = new ValueMover(disk, job.moves, stripper);
     this.#stripper = stripper;
     const entries = job.inputs.reduce((sum, info) => sum + info.entries, 0);
@@ -91,28 +92,25 @@ export class OutputTables {
     return this.#mover.bytesRead;
   }
 
-  /**
-   * Adds an entry. If this returns a promise, the caller must await it before adding the next
-   * entry.
-   */
-  add(entry: TableEntry): void | Promise<void> {
+  add(entry: EntrySpan): void | Promise<void> {
     if (this.#isBeyondRange(entry)) return this.#addToItsRange(entry);
     const isDone = entry.kind === REMOVAL && this.#output.isBottom;
-    const isUnneeded = isDone && !isRetained(this.#job.retention ?? {}, entry);
-    if (isUnneeded || this.#drops.hides(entry.key, entry.sequence)) {
-      this.dropped += 1;
-      if (entry.kind === POINTER) this.#droppedValues.add(decodePointer(entry.value));
-      return;
-    }
+    if (isDone && !isRetained(this.#job.retention ?? {}, entry)) return this.discard(entry);
     if (this.#mover.needsRewrite(entry)) return this.#move(entry);
-    return this.#keep(this.#stripper.strip(entry));
+    this.#stripper.strip(entry);
+    return this.#keep(entry);
   }
 
-  async #move(entry: TableEntry): Promise<void> {
-    await this.#keep(await this.#mover.move(entry));
+  discard({ kind, value }: EntrySpan): void {
+    this.dropped += 1;
+    if (kind === POINTER) this.#droppedValues.add(this.#pointer.read(value));
   }
 
-  #keep(entry: TableEntry): void | Promise<void> {
+  async #move(entry: EntrySpan): Promise<void> {
+    await this.#keep(entry.of(await this.#mover.move(entry.view())));
+  }
+
+  #keep(entry: EntrySpan): void | Promise<void> {
     const writer = this.#writer;
     return writer === undefined || this.#isFull(writer)
       ? this.#addToNewTable(entry)
@@ -130,11 +128,11 @@ export class OutputTables {
     return writer.estimatedBytes >= tableBytesMax && numbersLeft > rangesLeft;
   }
 
-  #isBeyondRange({ key }: TableEntry): boolean {
-    return this.#nextFrom !== undefined && key.compare(this.#nextFrom) >= 0;
+  #isBeyondRange({ key }: EntrySpan): boolean {
+    return this.#nextFrom !== undefined && compareTableKeys(key, this.#nextFrom) >= 0;
   }
 
-  async #addToItsRange(entry: TableEntry): Promise<void> {
+  async #addToItsRange(entry: EntrySpan): Promise<void> {
     await this.#finishTable();
     while (this.#isBeyondRange(entry)) {
       this.#range += 1;
@@ -143,7 +141,7 @@ export class OutputTables {
     await this.add(entry);
   }
 
-  async #addToNewTable(entry: TableEntry): Promise<void> {
+  async #addToNewTable(entry: EntrySpan): Promise<void> {
     await this.#finishTable();
     await (await this.#startTable()).add(entry);
   }

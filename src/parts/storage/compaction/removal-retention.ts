@@ -3,14 +3,15 @@
 // owner of the engine may have removals retained in the last level, and release them later.
 
 import type { RemovalRetention } from '../engine.ts';
-import type { TableEntry, TableInfo } from '../table-entry.ts';
+import type { EntrySpan } from '../entry-span.ts';
+import type { TableInfo } from '../table-entry.ts';
 import { type CompactionPlan, planRewrite, type TablesToPlan } from './compaction-plan.ts';
 import { intersects, spanOf } from './key-region.ts';
 
 /** A table with fewer removals than this share of its entries waits for its next merge. */
 const RELEASED_SHARE_MIN = 1 / 4;
 
-export function isRetained(retention: RemovalRetention, { key, sequence }: TableEntry): boolean {
+export function isRetained(retention: RemovalRetention, { key, sequence }: EntrySpan): boolean {
   return sequence > (retention[key[0] as number] ?? Number.POSITIVE_INFINITY);
 }
 

@@ -1,11 +1,12 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { copyOf } from '../../../../test/support/storage/test-table.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { ChangeView } from '../change-view.ts';
 import type { ScanRange } from '../engine.ts';
 import type { EngineKey } from '../engine-key.ts';
-import { SortedKeys } from '../flush-job.ts';
+import { MemtableSource } from '../merge/memtable-source.ts';
 import {
   engineKeyOf,
   type KeyState,
@@ -32,8 +33,10 @@ function newMemtable(memoryBytes = 64): Memtable {
 /** Returns the entries in the order in which the flush thread reads them from the arena. */
 function flushOrder({ image }: Memtable): TableEntry[] {
   const arena = new RecordArena(image.memory, image.keysEnd);
-  const slots = [...new SortedKeys(arena).slots()];
-  return slots.flatMap((keys) => Array.from(keys, (key) => arena.entryAt(key)));
+  const source = new MemtableSource(arena);
+  const entries: TableEntry[] = [];
+  while (source.next()) entries.push(copyOf(source.entry));
+  return entries;
 }
 
 /**

@@ -331,6 +331,15 @@ export class RecordArena {
     return this.#copyOf(key * 4 + 1, TABLE_KEY_PREFIX_BYTES + this.keyLengthAt(key));
   }
 
+  /** Copies the table key into `target`, which has exactly its length. */
+  copyTableKey(key: number, target: TableKey): void {
+    const bytes = this.#bytes;
+    const at = key * 4 + 1;
+    const { length } = target;
+    if (length > LOOP_BYTES_MAX) bytes.copy(target, 0, at, at + length);
+    else for (let offset = 0; offset < length; offset++) target[offset] = bytes[at + offset]!;
+  }
+
   isKeyAt(address: number, key: KeySpan): boolean {
     const { keyspace, slot, from, length } = key;
     const bytes = this.#bytes;

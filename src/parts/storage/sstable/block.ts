@@ -1,5 +1,5 @@
 // The data blocks of a table. BlockWriter builds a block's payload, and findInBlock() and
-// entriesOf() read it. The layout is documented in sstable-format.ts.
+// BlockCursor read it. The layout is documented in sstable-format.ts.
 //
 // A lookup finds the last restart point that is not greater than the search key, and scans the
 // entries from there without reconstructing any key. It tracks only how many bytes the previous
@@ -11,8 +11,16 @@
 // block's checksum is verified before the block is read. If the block is nevertheless malformed,
 // reading it throws BAD_BYTES.
 
-import { ByteSpan, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import {
+  ByteSpan,
+  ByteWriter,
+  badBytes,
+  storeVarint,
+  VARINT_BYTES_MAX,
+} from '../../../base/bytes.ts';
+import { EntrySpan, KeyBuffer } from '../entry-span.ts';
+import {
+  compareTableKeys,
   type EntryKind,
   POINTER,
   REMOVAL,
@@ -75,6 +83,59 @@ export function peekInBlock(
   return undefined;
 }
 
+/** Iterates over the entries of a block without allocating. One instance serves many blocks. */
+export class BlockCursor {
+  /** The current entry. Its value lies in the block. */
+  readonly entry = new EntrySpan();
+  readonly #keys = new KeyBuffer();
+  #block: Buffer = Buffer.alloc(0);
+  #keyLength = 0;
+  /** The offsets of the next key, of the end of the keys, and of the next record. */
+  #at = 0;
+  #keysEnd = 0;
+  #record = 0;
+
+  /** Moves before the first entry of `block`. */
+  pointAt(block: Buffer): void {
+    const { keysAt, keysEnd } = headOf(block);
+    this.#block = block;
+    this.#keyLength = 0;
+    this.#at = keysAt;
+    this.#keysEnd = keysEnd;
+    this.#record = keysEnd;
+  }
+
+  /** Moves to the next entry. Returns false at the end of the block. */
+  next(): boolean {
+    const block = this.#block;
+    let at = this.#at;
+    if (at >= this.#keysEnd) {
+      if (this.#record !== block.length) throw badBytes('a block has trailing bytes');
+      return false;
+    }
+    const shared = varintAt(block, at);
+    at += varintLengthOf(shared);
+    const suffix = varintAt(block, at);
+    at += varintLengthOf(suffix);
+    const recordBytes = varintAt(block, at);
+    at += varintLengthOf(recordBytes);
+    if (shared > this.#keyLength) throw badBytes('invalid shared prefix length of a key');
+    if (at + suffix > this.#keysEnd) throw badBytes('a key ends beyond the key section');
+    const { entry } = this;
+    const length = shared + suffix;
+    if (length !== entry.key.length) entry.key = this.#keys.resize(length);
+    const { key } = entry;
+    for (let to = shared; to < length; to++) key[to] = block[at++] as number;
+    entry.kind = peekRecord(block, this.#record, recordBytes, entry.value);
+    this.#keyLength = length;
+    this.#at = at;
+    this.#record += recordBytes;
+    return true;
+  }
+}
+
+const sharedCursor = new BlockCursor();
+
 /** Both bounds are inclusive. */
 export interface KeyBounds {
   readonly lowest?: TableKey | undefined;
@@ -89,30 +150,17 @@ export function entriesOf(block: Buffer, { lowest, highest }: KeyBounds = {}): T
   const { keysAt, keysEnd } = headOf(block);
   const keys = Buffer.allocUnsafe(keyBytesOf(block, keysAt, keysEnd));
   const entries: TableEntry[] = [];
-  const found = new StoredSpan();
-  let at = keysAt;
-  let record = keysEnd;
-  for (let start = 0, last = 0, end = 0; at < keysEnd; last = start, start = end) {
-    const shared = varintAt(block, at);
-    at += varintLengthOf(shared);
-    const suffix = varintAt(block, at);
-    at += varintLengthOf(suffix);
-    const recordBytes = varintAt(block, at);
-    at += varintLengthOf(recordBytes);
-    if (shared > start - last) throw badBytes('invalid shared prefix length of a key');
-    end = start + shared;
-    for (let to = start, from = last; to < end; ) keys[to++] = keys[from++] as number;
-    for (const suffixEnd = at + suffix; at < suffixEnd; ) keys[end++] = block[at++] as number;
-    if (highest !== undefined && compareKeyAt(keys, start, end - start, highest) > 0)
-      return entries;
-    if (lowest === undefined || compareKeyAt(keys, start, end - start, lowest) >= 0) {
-      const kind = peekRecord(block, record, recordBytes, found);
-      const { sequence } = found;
-      entries.push({ key: keys.subarray(start, end), kind, sequence, value: found.view() });
-    }
-    record += recordBytes;
+  const cursor = sharedCursor;
+  const { entry } = cursor;
+  cursor.pointAt(block);
+  for (let end = 0; cursor.next(); ) {
+    const { key, kind, sequence, value } = entry;
+    if (highest !== undefined && compareTableKeys(key, highest) > 0) break;
+    if (lowest !== undefined && compareTableKeys(key, lowest) < 0) continue;
+    const start = end;
+    for (let at = 0; at < key.length; at++) keys[end++] = key[at] as number;
+    entries.push({ key: keys.subarray(start, end), kind, sequence, value: value.view() });
   }
-  if (at !== keysEnd || record !== block.length) throw badBytes('a block has trailing bytes');
   return entries;
 }
 
@@ -258,7 +306,7 @@ export class BlockWriter {
   /**
    * Adds an entry. `shared` is the length of the prefix that its key shares with the previous key.
    */
-  add({ key, kind, sequence, value }: TableEntry, shared: number): void {
+  add({ key, kind, sequence, value }: EntrySpan, shared: number): void {
     const isRestart = this.#entries % RESTART_INTERVAL === 0;
     if (isRestart) {
       this.#restarts.u16(this.#keys.length);
@@ -267,12 +315,13 @@ export class BlockWriter {
     const from = isRestart ? 0 : shared;
     const recordAt = this.#records.length;
     this.#records.varint(sequence * 4 + kind);
-    this.#records.raw(value);
-    this.#keys.varint(from);
-    this.#keys.varint(key.length - from);
-    this.#keys.varint(this.#records.length - recordAt);
+    this.#records.span(value);
+    const keys = this.#keys.reserve(3 * VARINT_BYTES_MAX + key.length);
+    let at = storeVarint(keys, this.#keys.length, from);
+    at = storeVarint(keys, at, key.length - from);
+    at = storeVarint(keys, at, this.#records.length - recordAt);
     this.#keyEnd.pointAt(key, from, key.length - from);
-    this.#keys.span(this.#keyEnd);
+    this.#keys.advanceTo(this.#keyEnd.copyTo(keys, at));
     this.#entries += 1;
   }
 
@@ -281,9 +330,9 @@ export class BlockWriter {
     this.#block.clear();
     this.#block.u16(this.#restarts.length / 4);
     this.#block.u32(this.#keys.length);
-    this.#block.raw(this.#restarts.view());
-    this.#block.raw(this.#keys.view());
-    this.#block.raw(this.#records.view());
+    this.#block.append(this.#restarts);
+    this.#block.append(this.#keys);
+    this.#block.append(this.#records);
     this.#restarts.clear();
     this.#keys.clear();
     this.#records.clear();

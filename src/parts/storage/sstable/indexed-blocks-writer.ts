@@ -2,7 +2,8 @@
 // sequences: all of its entries, and the copies of marked entries.
 
 import { assert } from '../../../base/assert.ts';
-import type { TableEntry, TableKey } from '../table-entry.ts';
+import { type EntrySpan, KeyBuffer } from '../entry-span.ts';
+import type { TableKey } from '../table-entry.ts';
 import { BlockWriter } from './block.ts';
 import { DirectoryWriter, type StorePiece } from './block-index.ts';
 
@@ -19,6 +20,7 @@ export class IndexedBlocksWriter {
   readonly #directory: DirectoryWriter;
   /** The separator, the marks and the greatest sequence of the current block. */
   #separator: Buffer = Buffer.alloc(0);
+  readonly #separatorBuffer = new KeyBuffer();
   #marks = 0;
   #sequenceMax = 0;
   /** The last key that was added, in the first #lastLength bytes. */
@@ -53,11 +55,11 @@ export class IndexedBlocksWriter {
   }
 
   /** Copies `entry`, whose key must be greater than all keys before. */
-  add(entry: TableEntry): void {
+  add(entry: EntrySpan): void {
     const { key } = entry;
     const shared = this.#sharedWithLast(key);
     // The index needs only the shortest prefix that is greater than the previous key.
-    if (this.#block.isEmpty) this.#separator = Buffer.from(key.subarray(0, shared + 1));
+    if (this.#block.isEmpty) this.#setSeparator(key, Math.min(shared + 1, key.length));
     this.#block.add(entry, shared);
     if (entry.sequence > this.#sequenceMax) this.#sequenceMax = entry.sequence;
     if (key.length > this.#last.length) {
@@ -97,6 +99,12 @@ export class IndexedBlocksWriter {
   /** Returns the length of the directory, or 0 if no entry was added. */
   writeDirectory(): number {
     return this.#directory.finish()?.length ?? 0;
+  }
+
+  #setSeparator(key: TableKey, length: number): void {
+    const separator = this.#separatorBuffer.resize(length);
+    for (let at = 0; at < length; at++) separator[at] = key[at] as number;
+    this.#separator = separator;
   }
 
   /** Returns the length of the common prefix of `key` and the previous key. */

@@ -8,6 +8,7 @@ import {
   lookUp,
   removal,
   START,
+  spanOf,
   TestTables,
 } from '../../../../test/support/storage/test-table.ts';
 import { crc32 } from '../../../base/checksum.ts';
@@ -197,7 +198,7 @@ test('a record must be a value, a removal without a value, or a pointer', () => 
   for (const [name, kind] of Object.entries(kinds)) {
     for (const value of ['', 'x']) {
       const writer = new BlockWriter();
-      writer.add({ ...entry('k', value, 7), kind: kind as EntryKind }, 0);
+      writer.add(spanOf({ ...entry('k', value, 7), kind: kind as EntryKind }), 0);
       const block = writer.finish();
       const isGood = name === 'removal' ? value === '' : name !== 'none';
       for (const parse of [entriesOf, (bytes: Buffer) => findInBlock(bytes, Buffer.from('k'))]) {

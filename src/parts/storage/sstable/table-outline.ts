@@ -1,8 +1,12 @@
 // Reads the end of a table, which says where its filter and its directories are. These few numbers
 // are all that stays in memory of a table of the current format.
 
+import { hasCode } from '../../../base/errors.ts';
 import type { DiskFile } from '../../../base/host/host.ts';
-import type { TableFile } from '../table-entry.ts';
+import type { ImmutableFile } from '../files/open-files.ts';
+import { corruption } from '../storage-errors.ts';
+import { hasEarlierFormat, type TableFile, tableName } from '../table-entry.ts';
+import { areSameUses } from '../values/value-pointer.ts';
 import type { Extent } from './block-index.ts';
 import { convertIndex, splitFilter } from './earlier-table.ts';
 import {
@@ -68,6 +72,36 @@ export async function readTableEnd(file: DiskFile, number: number): Promise<Tabl
     converted: undefined,
   };
   return { info, outline };
+}
+
+/** Like readTableEnd(), and checks that the file is the table that the manifest names. */
+export async function readOutline(file: ImmutableFile, named: TableFile): Promise<TableOutline> {
+  const { info, outline } = await file
+    .use((each) => readTableEnd(each, named.number))
+    .catch((error) => {
+      const hasOtherFormat = hasCode(error, 'NEWER_FORMAT') || hasCode(error, 'OLDER_FORMAT');
+      throw hasOtherFormat && !hasEarlierFormat(named) ? otherTable(named) : error;
+    });
+  if (isSameTable(info, named)) return outline;
+  throw otherTable(named);
+}
+
+function otherTable({ number }: TableFile): Error {
+  return corruption(tableName(number), 'it is not the table that the manifest names');
+}
+
+function isSameTable(found: TableFile, named: TableFile): boolean {
+  return (
+    found.bytes === named.bytes &&
+    found.entries === named.entries &&
+    found.removals === named.removals &&
+    (hasEarlierFormat(named) || found.marks === named.marks) &&
+    areSameUses(found.values, named.values) &&
+    found.sequenceMin === named.sequenceMin &&
+    found.sequenceMax === named.sequenceMax &&
+    found.firstKey.equals(named.firstKey) &&
+    found.lastKey.equals(named.lastKey)
+  );
 }
 
 async function convert(

@@ -8,17 +8,14 @@ import { hasCode } from '../../../base/errors.ts';
 import type { Disk } from '../../../base/host/host.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { type ImmutableFile, OpenFiles } from '../files/open-files.ts';
-import { corruption } from '../storage-errors.ts';
 import {
   type EntryKind,
-  hasEarlierFormat,
   StoredSpan,
   type TableEntry,
   type TableFile,
   type TableKey,
   tableName,
 } from '../table-entry.ts';
-import { areSameUses } from '../values/value-pointer.ts';
 import { entriesOf, findInBlock, peekInBlock } from './block.ts';
 import type { BlockCache } from './block-cache.ts';
 import { BlockIndex, INDEX_BLOCKS } from './block-index.ts';
@@ -27,7 +24,7 @@ import { filterOffsetOf, KeySearch } from './key-search.ts';
 import { decodeProperties } from './sstable-format.ts';
 import { checkPieces, type OnRead } from './table-check.ts';
 import { type CursorOptions, TableCursor } from './table-cursor.ts';
-import { readTableEnd, type TableOutline } from './table-outline.ts';
+import { readOutline, readTableEnd, type TableOutline } from './table-outline.ts';
 import { BLOCK, DIRECTORY, FILTER, INDEX, PROPERTIES, TablePieces } from './table-pieces.ts';
 
 export type { TableCursor };
@@ -248,7 +245,7 @@ export class Table {
       return onRead(bytes);
     };
     await checkPieces(await this.open(), this.info, countRead, onEntry);
-    await this.#readEnd();
+    await readOutline(this.#ownFile, this.info);
     await onRead(bytesLeft);
   }
 
@@ -286,7 +283,7 @@ export class Table {
   /** An error of the disk may pass, so the next read tries again. */
   async #open(): Promise<TablePieces> {
     try {
-      return this.#setOutline(await this.#readEnd());
+      return this.#setOutline(await readOutline(this.#ownFile, this.info));
     } catch (error) {
       if (hasCode(error, 'CORRUPTION')) {
         this.damage = error as Error;
@@ -294,17 +291,6 @@ export class Table {
       }
       throw error;
     }
-  }
-
-  async #readEnd(): Promise<TableOutline> {
-    const { info, outline } = await this.#ownFile
-      .use((file) => readTableEnd(file, this.number))
-      .catch((error) => {
-        const hasOtherFormat = hasCode(error, 'NEWER_FORMAT') || hasCode(error, 'OLDER_FORMAT');
-        throw hasOtherFormat && !hasEarlierFormat(this.info) ? otherTable(this.info) : error;
-      });
-    if (isSameTable(info, this.info)) return outline;
-    throw otherTable(this.info);
   }
 
   #setOutline(outline: TableOutline): TablePieces {
@@ -388,22 +374,4 @@ function isAbsentFrom(payload: Buffer, key: TableKey): boolean {
     if (hasCode(error, 'BAD_BYTES')) return false;
     throw error;
   }
-}
-
-function otherTable({ number }: TableFile): Error {
-  return corruption(tableName(number), 'it is not the table that the manifest names');
-}
-
-function isSameTable(found: TableFile, named: TableFile): boolean {
-  return (
-    found.bytes === named.bytes &&
-    found.entries === named.entries &&
-    found.removals === named.removals &&
-    (hasEarlierFormat(named) || found.marks === named.marks) &&
-    areSameUses(found.values, named.values) &&
-    found.sequenceMin === named.sequenceMin &&
-    found.sequenceMax === named.sequenceMax &&
-    found.firstKey.equals(named.firstKey) &&
-    found.lastKey.equals(named.lastKey)
-  );
 }

@@ -12,9 +12,10 @@
 
 import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { EntrySpan } from '../entry-span.ts';
 import { type ExpiryFilter, NEVER } from '../expiry-filter.ts';
-import { POINTER, REMOVAL, type TableEntry, type TableKey } from '../table-entry.ts';
-import { decodePointer, expiryOfPointer, recordBytesOf } from '../values/value-pointer.ts';
+import { REMOVAL, type TableKey } from '../table-entry.ts';
+import { type PointerFields, recordBytesOf } from '../values/value-pointer.ts';
 
 export interface SamplePoint {
   readonly key: TableKey;
@@ -62,13 +63,14 @@ export class TableSampler {
     this.#filter = filter;
   }
 
-  add(entry: TableEntry): void {
-    const largeBytes = entry.kind === POINTER ? recordBytesOf(decodePointer(entry.value)) : 0;
+  /** `pointer` has the fields of the entry's value, if that is a pointer. */
+  add(entry: EntrySpan, pointer: PointerFields | undefined): void {
+    const largeBytes = pointer === undefined ? 0 : recordBytesOf(pointer);
     this.#largeBytes += largeBytes;
     this.#bytes += entry.key.length + entry.value.length + largeBytes;
     let chosen: ChosenEntry | undefined;
     while ((this.#chosen.length + 1) * this.#stride <= this.#bytes) {
-      chosen ??= this.#describe(entry);
+      chosen ??= this.#describe(entry, pointer);
       this.#chosen.push(chosen);
       if (this.#chosen.length === POINTS_MAX) this.#doubleStride();
     }
@@ -113,17 +115,17 @@ export class TableSampler {
   }
 
   /** If parts of a value expire at different times, all count as expiring at the first time. */
-  #describe({ key, kind, value }: TableEntry): ChosenEntry {
+  #describe({ key, kind, value }: EntrySpan, pointer: PointerFields | undefined): ChosenEntry {
     const lasting = { key: copyUnpooled(key), isLarge: false, expiringShare: 0, expiresAt: NEVER };
     if (kind === REMOVAL) return lasting;
-    if (kind === POINTER) {
-      const expiresAt = expiryOfPointer(value);
+    if (pointer !== undefined) {
+      const { expiresAt } = pointer;
       return { ...lasting, isLarge: true, expiringShare: expiresAt === NEVER ? 0 : 1, expiresAt };
     }
     const keyspace = key[0] as KeyspaceNumber;
     const expiresAt = this.#filter.expiryOf(keyspace, value);
     if (expiresAt === NEVER) return lasting;
-    const stripped = this.#filter.strip(keyspace, value, Number.MAX_SAFE_INTEGER);
+    const stripped = this.#filter.strip(keyspace, value.view(), Number.MAX_SAFE_INTEGER);
     const expiringShare = (value.length - stripped.length) / (key.length + value.length);
     return { ...lasting, expiringShare, expiresAt };
   }

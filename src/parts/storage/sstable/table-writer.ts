@@ -13,19 +13,15 @@
 // method rejects, the caller must close and remove the file.
 
 import { assert } from '../../../base/assert.ts';
-import { ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
+import { ByteSpan, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
+import type { EntrySpan } from '../entry-span.ts';
 import { type ExpiryFilter, NO_EXPIRY } from '../expiry-filter.ts';
+import { returnJobBuffer, takeJobBuffer } from '../files/job-buffers.ts';
 import { writePiece } from '../files/piece.ts';
 import { type AppendedFile, appendInSteps } from '../files/whole-file.ts';
-import {
-  POINTER,
-  REMOVAL,
-  type TableEntry,
-  type TableFile,
-  type TableKey,
-} from '../table-entry.ts';
-import { decodePointer, prefixOfValue, UseCounter } from '../values/value-pointer.ts';
-import { BLOCK_BYTES, entriesOf } from './block.ts';
+import { POINTER, REMOVAL, type TableFile, type TableKey } from '../table-entry.ts';
+import { PointerFields, UseCounter } from '../values/value-pointer.ts';
+import { BLOCK_BYTES, BlockCursor } from './block.ts';
 import type { Extent } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
 import { IndexedBlocksWriter } from './indexed-blocks-writer.ts';
@@ -55,7 +51,7 @@ const FILTER_BYTES_PER_ENTRY = 1.32;
 const COPIED_SHARE_MAX = 1 / 8;
 /** An unmarked value of this length begins a new block if scans for marks read the current one. */
 const SEPARATED_BYTES_MIN = 2048;
-const NO_BYTES = Buffer.alloc(0);
+const NO_BYTES = new ByteSpan();
 
 export class TableWriter {
   readonly #file: AppendedFile;
@@ -63,16 +59,20 @@ export class TableWriter {
   readonly #expiry: ExpiryFilter;
   readonly #blocks: IndexedBlocksWriter;
   readonly #copies: IndexedBlocksWriter;
-  /** The marks of each entry of the current block, and the size of the entries that have any. */
-  readonly #blockMarks: number[] = [];
+  /** The marks of each entry of the current block, their union, and the size of marked entries. */
+  readonly #entryMarks = new ByteWriter();
+  #blockMarks = 0;
   #markedBytes = 0;
   #marks = 0;
   readonly #filter: FilterWriter;
   readonly #sampler: TableSampler;
+  readonly #pointer = new PointerFields();
+  readonly #cursor = new BlockCursor();
+  readonly #buffer = takeJobBuffer();
   /** Bytes that are built but not yet written to the file. */
-  readonly #out = new ByteWriter();
+  readonly #out = new ByteWriter(this.#buffer);
   #written = 0;
-  #isWriting = false;
+  #acceptsEntries = true;
   #firstKey: TableKey = Buffer.alloc(0);
   #entries = 0;
   #removals = 0;
@@ -97,20 +97,23 @@ export class TableWriter {
    * Copies `entry`, whose key must be greater than all keys before. If a promise is returned, wait
    * for it before the next call. It rejects with DISK_FULL or IO_ERROR.
    */
-  add(entry: TableEntry): void | Promise<void> {
-    assert(!this.#isWriting, "add() is only called after the previous call's promise has settled");
+  add(entry: EntrySpan): void | Promise<void> {
+    assert(this.#acceptsEntries, 'add() is not called during a write, or after finish()');
     if (this.#entries === 0) this.#firstKey = copyUnpooled(entry.key);
-    const marks = this.#marksOf(entry);
+    const pointer = entry.kind === POINTER ? this.#pointer.read(entry.value) : undefined;
+    const marks = this.#marksOf(entry, pointer);
     // Otherwise a scan for changes, or a look-up of the entries before, would read the long value.
     const needsOwnBlock = entry.value.length >= BLOCK_BYTES && this.#blocks.blockBytes > 0;
     if (needsOwnBlock || (marks === 0 && this.#wouldBurdenScans(entry))) this.#endBlock();
     const lengthBefore = this.#blocks.blockBytes;
     this.#blocks.add(entry);
-    this.#blockMarks.push(marks);
+    this.#entryMarks.u8(marks);
+    this.#blockMarks |= marks;
     if (marks !== 0) this.#markedBytes += this.#blocks.blockBytes - lengthBefore;
     this.#filter.add(hashOfTableKey(entry.key));
     this.#recordEntry(entry);
-    this.#sampler.add(entry);
+    if (pointer !== undefined) this.#uses.add(pointer);
+    this.#sampler.add(entry, pointer);
     if (!this.#blocks.isBlockFull) return;
     this.#endBlock();
     if (this.#out.length >= WRITE_BYTES) return this.#write();
@@ -136,6 +139,8 @@ export class TableWriter {
     const layout: Layout = { blocksBytes, filterBytes, indexBytes, propertiesBytes };
     this.#out.raw(encodeFooter(layout, this.#number));
     await this.#write();
+    this.#acceptsEntries = false;
+    returnJobBuffer(this.#buffer);
     await this.#file.sync();
     return { number: this.#number, bytes: this.#written, ...description };
   }
@@ -150,42 +155,44 @@ export class TableWriter {
     return this.#written + this.#out.length;
   }
 
-  #marksOf({ key, kind, value }: TableEntry): number {
+  #marksOf({ key, kind, value }: EntrySpan, pointer: PointerFields | undefined): number {
     if (kind === REMOVAL) return 0;
-    if (kind === POINTER) return this.#expiry.marksOf(key, prefixOfValue(value) ?? NO_BYTES, true);
+    if (pointer !== undefined) return this.#expiry.marksOf(key, pointer.prefix ?? NO_BYTES, true);
     return this.#expiry.marksOf(key, value, false);
   }
 
-  #wouldBurdenScans({ value: { length } }: TableEntry): boolean {
+  #wouldBurdenScans({ value: { length } }: EntrySpan): boolean {
     const bytes = this.#blocks.blockBytes + length;
     return length >= SEPARATED_BYTES_MIN && this.#markedBytes >= COPIED_SHARE_MAX * bytes;
   }
 
-  #recordEntry({ key, kind, sequence, value }: TableEntry): void {
+  #recordEntry({ key, kind, sequence, value }: EntrySpan): void {
     this.#entries += 1;
     if (kind === REMOVAL) this.#removals += 1;
-    if (kind === POINTER) this.#uses.add(decodePointer(value));
     this.#rawBytes += key.length + value.length;
     if (sequence < this.#sequenceMin) this.#sequenceMin = sequence;
     if (sequence > this.#sequenceMax) this.#sequenceMax = sequence;
   }
 
   #endBlock(): void {
-    const marks = this.#blockMarks.reduce((union, each) => union | each);
+    const marks = this.#blockMarks;
     const isCopied = marks !== 0 && this.#markedBytes < COPIED_SHARE_MAX * this.#blocks.blockBytes;
     if (!isCopied) this.#blocks.mark(marks);
     const payload = this.#blocks.endBlock();
     if (isCopied) this.#copyMarked(payload);
     this.#marks |= marks;
-    this.#blockMarks.length = 0;
+    this.#entryMarks.clear();
+    this.#blockMarks = 0;
     this.#markedBytes = 0;
   }
 
   #copyMarked(payload: Buffer): void {
-    for (const [index, entry] of entriesOf(payload).entries()) {
-      const marks = this.#blockMarks[index] as number;
+    const cursor = this.#cursor;
+    cursor.pointAt(payload);
+    for (const marks of this.#entryMarks.view()) {
+      cursor.next();
       if (marks === 0) continue;
-      this.#copies.add(entry);
+      this.#copies.add(cursor.entry);
       this.#copies.mark(marks);
       if (this.#copies.isBlockFull) this.#copies.endBlock();
     }
@@ -209,11 +216,11 @@ export class TableWriter {
   }
 
   async #write(): Promise<void> {
-    this.#isWriting = true;
+    this.#acceptsEntries = false;
     await appendInSteps(this.#file, this.#out.view());
     this.#written += this.#out.length;
     this.#out.clear();
-    this.#isWriting = false;
+    this.#acceptsEntries = true;
   }
 
   #describe(): Omit<TableFile, 'number' | 'bytes'> {

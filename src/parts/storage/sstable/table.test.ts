@@ -9,6 +9,7 @@ import {
   lookUp,
   removal,
   START,
+  spanOf,
   TestTables,
 } from '../../../../test/support/storage/test-table.ts';
 import { hasCode } from '../../../base/errors.ts';
@@ -157,7 +158,7 @@ test("the caller may reuse an entry's buffers after add()", async () => {
     };
     const file = await tests.disk.create(tableName(1));
     const writer = new TableWriter(file, 1, { compression: false, expectedEntries: 10 });
-    for (const reusedEntry of reused()) await writer.add(reusedEntry);
+    for (const reusedEntry of reused()) await writer.add(spanOf(reusedEntry));
     const { firstKey, lastKey } = await writer.finish();
     deepEqual([String(firstKey), String(lastKey)], ['k0', 'k9']);
     const table = await tests.open(1);
@@ -177,7 +178,7 @@ test('writes are batched, and add() returns a promise only when it writes', asyn
     const writer = new TableWriter(file, 1, { compression: false, expectedEntries: 10_000 });
     let promises = 0;
     for (const e of entriesUpTo(10_000, 100)) {
-      const added = writer.add(e);
+      const added = writer.add(spanOf(e));
       if (added === undefined) continue;
       promises += 1;
       await added;

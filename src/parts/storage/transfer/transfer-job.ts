@@ -7,18 +7,18 @@
 // of the receiver into files that have numbers of its own in their names. It never syncs them, and
 // its next start removes them, because its manifest does not list them.
 
-import { asBuffer } from '../../../base/bytes.ts';
-import type { Disk, DiskFile, JobPace } from '../../../base/host/host.ts';
-import { MergeCursor, sourcesOf } from '../compaction/compaction-job.ts';
-import { type Drop, NO_DROPS } from '../drop-map.ts';
+import { asBuffer, type ByteSpan } from '../../../base/bytes.ts';
+import type { Disk, JobPace } from '../../../base/host/host.ts';
+import type { Drop } from '../drop-map.ts';
+import { EntrySpan } from '../entry-span.ts';
 import { type ExpiryFilter, ExpiryStripper } from '../expiry-filter.ts';
 import { JOB_OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
-import type { AppendedFile } from '../files/whole-file.ts';
-import { BYTES_PER_PACE_CHECK } from '../paced-job.ts';
+import { type MergeOutput, runMerge } from '../merge/paced-merge.ts';
+import { SingleTable } from '../merge/single-table.ts';
+import { TableSources } from '../merge/table-source.ts';
 import type { KeyBounds } from '../scan-merge.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
-import { openTable, Table } from '../sstable/table-reader.ts';
-import { TableWriter } from '../sstable/table-writer.ts';
+import { openTable } from '../sstable/table-reader.ts';
 import { corruption, engineClosed } from '../storage-errors.ts';
 import {
   POINTER,
@@ -33,8 +33,7 @@ import {
 } from '../table-entry.ts';
 import type { TableOrder, TransferFile } from '../table-transfer.ts';
 import { openValueFile, type ValueFile, valuesName } from '../values/value-file.ts';
-import { decodePointer, prefixOfValue, toPointerEntry } from '../values/value-pointer.ts';
-import { ValueWriter } from '../values/value-writer.ts';
+import { decodePointer, prefixOfValue } from '../values/value-pointer.ts';
 
 export interface BuildJob extends TableOrder {
   readonly expectedEntries: number;
@@ -64,8 +63,8 @@ export interface ReceiveJob extends Omit<TableOrder, 'bytesMax'> {
   readonly rules: unknown;
 }
 
-/** Returns the value that the receiver gets for a key, or undefined to leave the key out. */
-export type ValueSelector = (key: TableKey, value: Buffer) => Buffer | undefined;
+/** Returns whether the receiver gets the key. It may point `value` at another value to send. */
+export type ValueSelector = (key: TableKey, value: ByteSpan) => boolean;
 
 /** `isPrefix` says that `value` is only the prefix of a large value (expiry-filter.ts). */
 export type ValueVisitor = (key: TableKey, value: Buffer, isPrefix: boolean) => void;
@@ -90,37 +89,19 @@ export async function writeOutgoingTable(
   pace: JobPace,
   { filter, select }: { readonly filter: ExpiryFilter; readonly select: ValueSelector },
 ): Promise<SendResult> {
-  const resources = { files: new OpenFiles(disk, JOB_OPEN_FILES_MAX), cache: new BlockCache(0) };
-  const infos = job.inputs.map(restoreTableInfo);
-  const inputs = infos.map((info) => new Table(info, resources));
   const bounds = { from: asBuffer(job.bounds.from), to: asBuffer(job.bounds.to) };
+  const tables = new TableSources(disk);
   const largeValues = new LargeValueReader(disk);
-  const output = new OutgoingFiles(disk, job, new ExpiryStripper(filter, job.horizonMs));
-  const drops = NO_DROPS.with(job.drops);
+  const files = openFiles(disk, job, new ExpiryStripper(filter, job.horizonMs));
+  const output = new SelectedValues(job, select, { largeValues, files });
   try {
-    const merged = new MergeCursor(sourcesOf(infos, inputs, bounds));
-    let unpaced = 0;
-    for (let block = await merged.nextBlock(); block; block = await merged.nextBlock()) {
-      // The cursors include their upper bound.
-      const isBeyond = (block.at(-1) as TableEntry).key.equals(bounds.to);
-      for (const { key, kind, sequence, value } of isBeyond ? block.slice(0, -1) : block) {
-        unpaced += key.length + value.length;
-        if (unpaced >= BYTES_PER_PACE_CHECK) {
-          await spend(pace, unpaced);
-          unpaced = 0;
-        }
-        if (kind === REMOVAL || drops.hides(key, sequence)) continue;
-        const whole = kind === POINTER ? await largeValues.read(value) : value;
-        if (kind === POINTER) unpaced += whole.length;
-        const selected = select(key, whole);
-        const writing = selected && output.add(key, selected);
-        if (writing !== undefined) await writing;
-        if (output.isFull) return { ...(await output.finish()), end: Buffer.from(key) };
-      }
-    }
-    return { ...(await output.finish()), end: undefined };
+    const sources = tables.open(job.inputs.map(restoreTableInfo), bounds);
+    await runMerge({ sources, drops: job.drops, output }, pace);
+    if (pace.isCancelled) throw engineClosed();
+    const { table, valueFileBytes } = await files.finish();
+    return { table: table?.bytes ?? 0, values: valueFileBytes, end: output.end };
   } finally {
-    for (const each of [output, largeValues, ...inputs]) await each.close();
+    for (const each of [files, largeValues, tables]) await each.close();
   }
 }
 
@@ -169,21 +150,21 @@ export async function buildIncomingTable(
   { filter, readEntry }: EntrySource,
 ): Promise<boolean> {
   const stripper = new ExpiryStripper(filter, 0);
-  const output = new OutgoingFiles(disk, { ...job, ownNumber: job.number }, stripper);
+  const output = openFiles(disk, { ...job, ownNumber: job.number }, stripper);
+  const entry = new EntrySpan();
+  const next = () => {
+    const read = readEntry();
+    if (read === undefined) return false;
+    entry.of({ key: read.key, kind: VALUE, sequence: job.sequence, value: read.value });
+    return true;
+  };
   try {
-    let unpaced = 0;
-    for (let entry = readEntry(); entry !== undefined; entry = readEntry()) {
-      const { key, value } = entry;
-      const writing = output.add(key, value);
-      if (writing !== undefined) await writing;
-      unpaced += key.length + value.length;
-      if (unpaced < BYTES_PER_PACE_CHECK) continue;
-      await spend(pace, unpaced);
-      unpaced = 0;
-    }
+    await runMerge({ sources: [{ entry, next }], drops: [], output }, pace);
+    if (pace.isCancelled) throw engineClosed();
     const { table } = await output.finish();
     await output.sync();
-    return table > 0;
+    await disk.syncDirectory();
+    return table !== undefined;
   } finally {
     await output.close();
   }
@@ -230,65 +211,71 @@ export class LargeValueReader {
   }
 }
 
-type OutputOrder = BuildJob & Pick<SendJob, 'ownNumber'>;
+/** Opens the files for the receiver, under the names that `ownNumber` determines. */
+function openFiles(
+  disk: Disk,
+  job: BuildJob & Pick<SendJob, 'ownNumber'>,
+  stripper: ExpiryStripper,
+): SingleTable {
+  const { expectedEntries, largeValueBytes, number, ownNumber } = job;
+  return new SingleTable({
+    create: (file) => disk.create(nameOfFile(file, ownNumber)),
+    numbers: { table: number, values: number + 1 },
+    isSynced: false,
+    compression: true,
+    expectedEntries,
+    largeValueBytes,
+    stripper,
+  });
+}
 
-/** The table and the value file for the receiver. Each is created for its first entry. */
-class OutgoingFiles {
-  readonly #disk: Disk;
-  readonly #job: OutputOrder;
-  readonly #stripper: ExpiryStripper;
-  readonly #files: DiskFile[] = [];
-  #table: TableWriter | undefined;
-  #values: ValueWriter | undefined;
+/** Passes on the values that the receiver gets, with the sequence that it has ordered. */
+class SelectedValues implements MergeOutput {
+  valueBytesRead = 0;
+  /** The key with which the files have become full. */
+  end: TableKey | undefined;
+  readonly #job: SendJob;
+  readonly #select: ValueSelector;
+  readonly #largeValues: LargeValueReader;
+  readonly #files: SingleTable;
 
-  constructor(disk: Disk, job: OutputOrder, stripper: ExpiryStripper) {
-    this.#disk = disk;
+  constructor(
+    job: SendJob,
+    select: ValueSelector,
+    { largeValues, files }: { readonly largeValues: LargeValueReader; readonly files: SingleTable },
+  ) {
     this.#job = job;
-    this.#stripper = stripper;
+    this.#select = select;
+    this.#largeValues = largeValues;
+    this.#files = files;
   }
 
   get isFull(): boolean {
-    return (this.#table?.estimatedBytes ?? 0) + (this.#values?.bytes ?? 0) >= this.#job.bytesMax;
+    return this.end !== undefined;
   }
 
-  /** If this returns a promise, the caller must await it before adding the next value. */
-  add(key: TableKey, value: Buffer): void | Promise<void> {
-    const { largeValueBytes, sequence } = this.#job;
-    const entry = this.#stripper.strip({ key, kind: VALUE, sequence, value });
-    const isLarge = entry.value.length >= largeValueBytes;
-    if (this.#table !== undefined && !isLarge) return this.#table.add(entry);
-    return this.#addToNewFile(entry, isLarge);
+  add(entry: EntrySpan): void | Promise<void> {
+    if (entry.kind === POINTER) return this.#addLarge(entry);
+    if (entry.kind === REMOVAL || !this.#select(entry.key, entry.value)) return;
+    entry.value.sequence = this.#job.sequence;
+    const writing = this.#files.add(entry);
+    return writing === undefined ? this.#checkSize(entry) : this.#checkSizeAfter(writing, entry);
   }
 
-  async #addToNewFile(entry: TableEntry, isLarge: boolean): Promise<void> {
-    const { expectedEntries, number } = this.#job;
-    const options = { compression: true, expectedEntries, expiry: this.#stripper.filter };
-    this.#table ??= new TableWriter(await this.#create('table'), number, options);
-    if (!isLarge) return await this.#table.add(entry);
-    this.#values ??= new ValueWriter(await this.#create('values'), number + 1);
-    const pointer = this.#values.add(entry.value);
-    await this.#values.maybeWrite();
-    await this.#table.add(toPointerEntry(entry, pointer, this.#stripper.metadataOf(entry)));
+  async #addLarge(entry: EntrySpan): Promise<void> {
+    const value = await this.#largeValues.read(entry.value.view());
+    this.valueBytesRead += value.length;
+    entry.kind = VALUE;
+    entry.value.pointAt(value);
+    await this.add(entry);
   }
 
-  async #create(kind: TransferFile): Promise<AppendedFile> {
-    const file = await this.#disk.create(nameOfFile(kind, this.#job.ownNumber));
-    this.#files.push(file);
-    return { append: (bytes) => file.append(bytes), size: () => file.size(), sync: async () => {} };
+  async #checkSizeAfter(writing: Promise<void>, entry: EntrySpan): Promise<void> {
+    await writing;
+    this.#checkSize(entry);
   }
 
-  /** Resolves with the sizes of the files. */
-  async finish(): Promise<Record<TransferFile, number>> {
-    const values = (await this.#values?.finish()) ?? 0;
-    return { table: (await this.#table?.finish())?.bytes ?? 0, values };
-  }
-
-  async sync(): Promise<void> {
-    for (const file of this.#files) await file.sync();
-    await this.#disk.syncDirectory();
-  }
-
-  async close(): Promise<void> {
-    for (const file of this.#files) await file.close();
+  #checkSize({ key }: EntrySpan): void {
+    if (this.#files.bytes >= this.#job.bytesMax) this.end = Buffer.from(key);
   }
 }

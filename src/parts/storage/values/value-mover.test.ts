@@ -1,7 +1,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { entry, pointerEntry } from '../../../../test/support/storage/test-table.ts';
+import { entry, pointerEntry, spanOf } from '../../../../test/support/storage/test-table.ts';
 import { TestValues } from '../../../../test/support/storage/test-values.ts';
+import type { ByteSpan } from '../../../base/bytes.ts';
 import { ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import type { TableEntry } from '../table-entry.ts';
 import { openValueFile, ValueFile, valuesName } from './value-file.ts';
@@ -9,7 +10,6 @@ import { EXAMINED_BYTES_MAX, ValueMover } from './value-mover.ts';
 import {
   decodePointer,
   encodePointer,
-  expiryOfPointer,
   metadataOfPointer,
   type ValuePointer,
 } from './value-pointer.ts';
@@ -47,8 +47,8 @@ test('only the values in evacuated files are moved', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     const { mover, entries, others } = await setUp(tests);
-    ok(entries.every((each) => mover.needsRewrite(each)));
-    ok(![...others, entry('key', 'small')].some((each) => mover.needsRewrite(each)));
+    ok(entries.every((each) => mover.needsRewrite(spanOf(each))));
+    ok(![...others, entry('key', 'small')].some((each) => mover.needsRewrite(spanOf(each))));
     const kept: TableEntry[] = [];
     for (const each of [entries[3], entries[1]]) kept.push(await mover.move(each as TableEntry));
     const { files, bytesMoved, bytesWritten, unreadable } = await mover.finish();
@@ -73,7 +73,7 @@ test('a new value file is started when the current file is full', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     const { mover, entries } = await setUp(tests, 20);
-    for (const each of entries) ok(mover.needsRewrite(await mover.move(each)) === false);
+    for (const each of entries) ok(mover.needsRewrite(spanOf(await mover.move(each))) === false);
     deepEqual((await mover.finish()).files, [10, 11, 12, 13]);
   });
 });
@@ -122,7 +122,7 @@ test('a format 3 pointer is examined once and gains its expiry and prefix', asyn
   const tests = new TestValues();
   await tests.run(async () => {
     const { others } = await setUp(tests);
-    const expiryOf = (_: unknown, value: Buffer) => (value.equals(VALUES[0]!) ? 10 : 30);
+    const expiryOf = (_: unknown, value: ByteSpan) => (value.view().equals(VALUES[0]!) ? 10 : 30);
     const filter = {
       ...NO_EXPIRY,
       expiryOf,
@@ -133,11 +133,14 @@ test('a format 3 pointer is examined once and gains its expiry and prefix', asyn
     const moves = { from: [], numbersFrom: 10, numbersCount: 1, fileBytesMax: 1e9 };
     const mover = new ValueMover(tests.disk, { ...moves, largeValueBytes: 100 }, stripper);
     const [dead, alive] = others.map((each) => ({ ...each, value: each.value.subarray(0, -2) }));
-    ok(dead && alive && mover.needsRewrite(dead) && mover.needsRewrite(alive));
+    ok(dead && alive && mover.needsRewrite(spanOf(dead)) && mover.needsRewrite(spanOf(alive)));
     equal(String((await mover.move(dead)).value), 'stub');
     const examined = await mover.move(alive);
     deepEqual(decodePointer(examined.value), decodePointer(alive.value));
-    deepEqual([expiryOfPointer(examined.value), mover.needsRewrite(examined)], [30, false]);
+    deepEqual(
+      [metadataOfPointer(examined.value).expiresAt, mover.needsRewrite(spanOf(examined))],
+      [30, false],
+    );
     deepEqual((await mover.finish()).files, []);
 
     const fromOthers = { ...moves, from: [decodePointer(alive.value).file], largeValueBytes: 100 };
@@ -160,11 +163,14 @@ test('format 4 pointers gain their prefixes, a limited amount of values in each 
     };
     for (const prefix of [4, 0].map((length) => VALUES[0]!.subarray(0, length))) {
       const mover = moverFor(prefix.length);
-      ok(mover.needsRewrite(old));
+      ok(mover.needsRewrite(spanOf(old)));
       const examined = await mover.move(old);
       deepEqual(decodePointer(examined.value), decodePointer(old.value));
       deepEqual(metadataOfPointer(examined.value).prefix, prefix);
-      ok(!mover.needsRewrite(examined), 'a value is examined once, even if it has no prefix');
+      ok(
+        !mover.needsRewrite(spanOf(examined)),
+        'a value is examined once, even if it has no prefix',
+      );
       deepEqual((await mover.finish()).files, []);
     }
 
@@ -172,7 +178,7 @@ test('format 4 pointers gain their prefixes, a limited amount of values in each 
     const pointer = { ...decodePointer(old.value), pieceBytes: EXAMINED_BYTES_MAX };
     const mover = moverFor(4);
     await mover.move({ ...old, value: encodePointer(pointer).subarray(0, -1) });
-    ok(!mover.needsRewrite(old));
+    ok(!mover.needsRewrite(spanOf(old)));
     await mover.finish();
   });
 });

@@ -6,6 +6,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Disk } from '../../../base/host/host.ts';
+import { EntrySpan } from '../entry-span.ts';
 import { ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import { JOB_OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { isCorruption } from '../storage-errors.ts';
@@ -14,6 +15,7 @@ import { openValueFile, type ValueFile } from './value-file.ts';
 import {
   decodePointer,
   metadataOfPointer,
+  PointerFields,
   toPointerEntry,
   type ValueMetadata,
   type ValuePointer,
@@ -62,6 +64,7 @@ export class ValueMover {
   readonly #largeValueBytes: number;
   readonly #sources = new Map<number, ValueFile>();
   readonly #unreadable = new Set<number>();
+  readonly #pointer = new PointerFields();
   #bytesMoved = 0;
   #bytesExamined = 0;
 
@@ -93,10 +96,10 @@ export class ValueMover {
   }
 
   /** Whether the value of this entry must be moved, stripped or examined. */
-  needsRewrite({ kind, value }: TableEntry): boolean {
+  needsRewrite({ kind, value }: EntrySpan): boolean {
     if (kind !== POINTER) return false;
-    if (this.#needsValue(metadataOfPointer(value))) return true;
-    return this.#from.size > 0 && this.#from.has(decodePointer(value).file);
+    const pointer = this.#pointer.read(value);
+    return this.#needsValue(pointer) || this.#from.has(pointer.file);
   }
 
   /**
@@ -110,7 +113,7 @@ export class ValueMover {
     return this.#relocate(entry, pointer, metadata);
   }
 
-  #needsValue({ expiresAt, prefix }: ValueMetadata): boolean {
+  #needsValue({ expiresAt, prefix }: ValueMetadata | PointerFields): boolean {
     if (expiresAt <= this.#stripper.horizonMs) return true;
     return prefix === undefined && this.#bytesExamined < EXAMINED_BYTES_MAX;
   }
@@ -137,10 +140,11 @@ export class ValueMover {
     // compactions.
     if (value === undefined) return toPointerEntry(entry, pointer);
     this.#bytesExamined += pointer.pieceBytes;
-    const whole: TableEntry = { ...entry, kind: VALUE, value };
-    const stripped = this.#stripper.strip(whole);
-    const metadata = this.#stripper.metadataOf(stripped);
-    if (stripped !== whole) {
+    const whole = new EntrySpan().of({ ...entry, kind: VALUE, value });
+    const hasExpired = this.#stripper.strip(whole);
+    const metadata = this.#stripper.metadataOf(whole);
+    if (hasExpired) {
+      const stripped = whole.view();
       if (stripped.value.length < this.#largeValueBytes) return stripped;
       return toPointerEntry(entry, await this.#writer.put(stripped.value), metadata);
     }

@@ -9,7 +9,7 @@
 //   uses      number of files varint · use*                            ascending by file
 //   use       file number varint · values varint · bytes varint
 
-import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, ByteSpan, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import type { StoredSpan, ValueUse } from '../table-entry.ts';
 import { NEVER, POINTER, type TableEntry } from '../table-entry.ts';
 
@@ -70,24 +70,57 @@ export function encodePointer(
   return writer.view();
 }
 
-/** Decodes a value pointer. Throws BAD_BYTES if it is malformed. */
-export function decodePointer(bytes: Buffer): ValuePointer {
-  const reader = new ByteReader(bytes);
-  const pointer = readPointer(reader);
-  readMetadata(reader);
-  return pointer;
+/** A value of unknown expiry counts as expired, so that the next compaction examines it. */
+const UNKNOWN_EXPIRY = 1;
+
+/** The fields of an encoded pointer. One instance is reused for many pointers. */
+export class PointerFields implements ValuePointer {
+  file = 0;
+  offset = 0;
+  pieceBytes = 0;
+  valueBytes = 0;
+  /** These two are as in ValueMetadata. The prefix lies in the encoded pointer. */
+  expiresAt = NEVER;
+  prefix: ByteSpan | undefined;
+  readonly #prefix = new ByteSpan();
+  readonly #reader = new ByteReader(this.#prefix.bytes);
+
+  /** Throws BAD_BYTES if the pointer is malformed. */
+  read({ bytes, from, length }: ByteSpan): this {
+    const reader = this.#reader;
+    const end = from + length;
+    reader.pointAt(bytes, from);
+    this.file = reader.varint();
+    this.offset = reader.varint();
+    this.pieceBytes = reader.varint();
+    this.valueBytes = reader.varint();
+    this.expiresAt = reader.at < end ? reader.varint() || NEVER : UNKNOWN_EXPIRY;
+    this.prefix = reader.at < end ? this.#prefix : undefined;
+    const prefixBytes = reader.at < end ? reader.varint() : 0;
+    if (reader.at + prefixBytes !== end) throw badBytes('a pointer has the wrong length');
+    this.#prefix.pointAt(bytes, reader.at, prefixBytes);
+    return this;
+  }
 }
 
-/** Returns the expiry of the value that an encoded pointer refers to. Throws BAD_BYTES. */
-export function expiryOfPointer(bytes: Buffer): number {
-  return metadataOfPointer(bytes).expiresAt;
+const sharedFields = new PointerFields();
+const sharedSpan = new ByteSpan();
+
+function fieldsOf(bytes: Buffer): PointerFields {
+  sharedSpan.pointAt(bytes);
+  return sharedFields.read(sharedSpan);
+}
+
+/** Decodes a value pointer. Throws BAD_BYTES if it is malformed. */
+export function decodePointer(bytes: Buffer): ValuePointer {
+  const { file, offset, pieceBytes, valueBytes } = fieldsOf(bytes);
+  return { file, offset, pieceBytes, valueBytes };
 }
 
 /** The prefix is a view of `bytes`. Throws BAD_BYTES. */
 export function metadataOfPointer(bytes: Buffer): ValueMetadata {
-  const reader = new ByteReader(bytes);
-  readPointer(reader);
-  return readMetadata(reader);
+  const { expiresAt, prefix } = fieldsOf(bytes);
+  return { expiresAt, prefix: prefix?.view() };
 }
 
 /**
@@ -95,40 +128,17 @@ export function metadataOfPointer(bytes: Buffer): ValueMetadata {
  * has no prefix. Throws BAD_BYTES.
  */
 export function pointAtPrefix(found: StoredSpan): boolean {
-  const reader = new ByteReader(found.view());
-  const { valueBytes } = readPointer(reader);
-  const { prefix } = readMetadata(reader);
+  const { prefix, valueBytes } = sharedFields.read(found);
   if (prefix === undefined || prefix.length === 0) return false;
-  found.pointAt(prefix);
+  found.pointAt(prefix.bytes, prefix.from, prefix.length);
   found.omittedBytes = valueBytes - prefix.length;
   return true;
 }
 
 /** Returns the prefix of the value if the encoded pointer has one. Throws BAD_BYTES. */
 export function prefixOfValue(pointer: Buffer): Buffer | undefined {
-  const reader = new ByteReader(pointer);
-  readPointer(reader);
-  const { prefix } = readMetadata(reader);
-  return prefix?.length === 0 ? undefined : prefix;
-}
-
-/** A value of unknown expiry counts as expired, so that the next compaction examines it. */
-const UNKNOWN_EXPIRY = 1;
-
-function readMetadata(reader: ByteReader): ValueMetadata {
-  const expiresAt = reader.left === 0 ? UNKNOWN_EXPIRY : reader.varint();
-  const prefix = reader.left === 0 ? undefined : reader.bytes();
-  reader.end();
-  return { expiresAt: expiresAt === 0 ? NEVER : expiresAt, prefix };
-}
-
-function readPointer(reader: ByteReader): ValuePointer {
-  return {
-    file: reader.varint(),
-    offset: reader.varint(),
-    pieceBytes: reader.varint(),
-    valueBytes: reader.varint(),
-  };
+  const { prefix } = fieldsOf(pointer);
+  return prefix?.length === 0 ? undefined : prefix?.view();
 }
 
 /** Counts the pointers of a table while it is written. */
