@@ -4,7 +4,7 @@ export { readChunk } from '../../dynamo/protocol/messages/collection-chunks.ts';
 export { isPage } from '../../dynamo/protocol/page-keys.ts';
 export { addCounts, countOutcome, countSavedKeys } from '../keyspace/restore/restore-counts.ts';
 export { hasPages, prepareForRestore } from '../keyspace/restore/saved-collections.ts';
-export { listSavedHeads } from '../keyspace/restore/saved-heads.ts';
+export { isHead, listSavedValues } from '../keyspace/restore/saved-values.ts';
 export {
   decodeItems,
   encodeItems,

@@ -1,7 +1,8 @@
 // Which client requests the cluster can serve, as this node sees it. Reads of plain strings need
-// enough live primaries of a key; writes need enough live nodes whose disks accept writes. All
-// other commands need a majority of the primaries. Readiness, `kvorum status`, the metrics and the
-// Redis server all use these functions, so they always agree.
+// enough live primaries of a key; writes need enough live nodes whose disks accept writes. The
+// mergeable commands of an active-active keyspace need the same, and a primary in the client's data
+// center. All other commands need a majority of the primaries. Readiness, `kvorum status`, the
+// metrics and the Redis server all use these functions, so they always agree.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
@@ -33,10 +34,15 @@ export interface ServedCommands {
   readonly strings: Extents;
   /** Collections, JSON, scripts, transactions and queries; also SET NX if R is a majority. */
   readonly majority: Extents;
+  /**
+   * The commands that an active-active keyspace serves without a majority, such as INCR and HSET.
+   * Absent if no keyspace is active-active.
+   */
+  readonly mergeable?: Extents;
 }
 
 /** Covers all keyspaces. Its own `reads` and `writes` are those of plain strings. */
-export interface ServedRequests extends Extents, Pick<ServedCommands, 'majority'> {
+export interface ServedRequests extends Extents, Omit<ServedCommands, 'strings'> {
   /** Whether every slot has enough live primaries for its read and write quorums. */
   readonly hasQuorum: boolean;
 }
@@ -64,8 +70,8 @@ export function servedRequests(topology: PlacedTopology, view: MemberView): Serv
   for (const layout of topology.layouts) {
     for (const keyspace of listDistinctKeyspaces(layout)) outcomes.add(layout, keyspace, view);
   }
-  const { strings, majority } = outcomes.summarize();
-  return { ...strings, majority, hasQuorum: outcomes.hasWriteQuorum && strings.reads === 'all' };
+  const { strings, ...others } = outcomes.summarize();
+  return { ...strings, ...others, hasQuorum: outcomes.hasWriteQuorum && strings.reads === 'all' };
 }
 
 /**
@@ -92,16 +98,18 @@ export function listDistinctKeyspaces({ homes, keyspaces }: Layout): Keyspace[] 
   });
 }
 
-/** The extents over keys of all types, with their two parts if these differ. */
+/** The extents over keys of all types, with their parts if these differ. */
 export type ReportedExtents = Extents & Partial<ServedCommands>;
 
-export function reportExtents({ majority, reads, writes }: ServedRequests): ReportedExtents {
+export function reportExtents(served: ServedRequests): ReportedExtents {
+  const { majority, mergeable, reads, writes } = served;
   if (majority.reads === reads && majority.writes === writes) return { reads, writes };
   return {
     reads: mergeExtents([reads, majority.reads]),
     writes: mergeExtents([writes, majority.writes]),
     strings: { reads, writes },
     majority,
+    ...(mergeable && { mergeable }),
   };
 }
 
@@ -120,6 +128,7 @@ class Outcomes {
   hasWriteQuorum = true;
   readonly #strings = { reads: [] as boolean[], writes: [] as boolean[] };
   readonly #majority = { reads: [] as boolean[], writes: [] as boolean[] };
+  readonly #mergeable = { reads: [] as boolean[], writes: [] as boolean[] };
 
   get isEmpty(): boolean {
     return this.#strings.reads.length === 0 && this.#strings.writes.length === 0;
@@ -136,6 +145,7 @@ class Outcomes {
       if (readRequirement !== undefined) {
         const isServed = areAlive(list, readRequirement, view);
         this.#strings.reads.push(isServed);
+        if (keyspace.isActiveActive) this.#mergeable.reads.push(isServed);
         // A read that the replicas cannot confirm runs on the leader, which waits as for a write.
         const isConfirmed = isServed && canConfirmReads(readRequirement, needed);
         this.#majority.reads.push(alive.length >= needed && (isConfirmed || hasWriteQuorum));
@@ -144,6 +154,10 @@ class Outcomes {
       const isServed = isWritable(keyspace, list, writeRequirement, view);
       const writable = alive.filter((member) => view.acceptsWrites(member));
       this.#strings.writes.push(isServed);
+      if (keyspace.isActiveActive) {
+        const isNear = (member: MemberIndex) => view.dataCenterOf(member) === view.home;
+        this.#mergeable.writes.push(isServed && writable.some(isNear));
+      }
       this.#majority.writes.push(isServed && writable.length >= needed);
       this.hasWriteQuorum &&= hasWriteQuorum;
     }
@@ -151,10 +165,15 @@ class Outcomes {
 
   summarize(): ServedCommands {
     return {
-      strings: { reads: extentOf(this.#strings.reads), writes: extentOf(this.#strings.writes) },
-      majority: { reads: extentOf(this.#majority.reads), writes: extentOf(this.#majority.writes) },
+      strings: extentsOf(this.#strings),
+      majority: extentsOf(this.#majority),
+      ...(this.#mergeable.writes.length > 0 && { mergeable: extentsOf(this.#mergeable) }),
     };
   }
+}
+
+function extentsOf({ reads, writes }: Record<keyof Extents, readonly boolean[]>): Extents {
+  return { reads: extentOf(reads), writes: extentOf(writes) };
 }
 
 function findRequirement(keyspace: Keyspace, letter: 'R' | 'W', view: MemberView) {

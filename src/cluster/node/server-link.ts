@@ -16,6 +16,7 @@ import { BOOLEAN } from '../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../dynamo/protocol/calls/peer-call.ts';
 import type { FieldExpiryListener } from '../../dynamo/protocol/execution.ts';
 import { VARINT } from '../../dynamo/protocol/field-codec.ts';
+import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { Peers, RelayableCall } from '../../dynamo/protocol/peers.ts';
 import { SettingRegisters } from '../../dynamo/protocol/setting-registers.ts';
 import type { CopyObservers } from '../../dynamo/replication/replica/copy-observers.ts';
@@ -161,6 +162,11 @@ export class ServerLink {
   /** See ClusterView.hasRelease(). */
   hasRelease(release: number): boolean {
     return this.#node?.map.hasRelease(release) ?? true;
+  }
+
+  /** The keyspaces of the cluster; none while this node is starting. */
+  get keyspaces(): readonly Keyspace[] {
+    return this.#node?.map.keyspaces ?? [];
   }
 
   get closing(): Closing | undefined {

@@ -123,7 +123,7 @@ function elementAt(entry: LazyEntry, skipped: number): Element {
   return { name: entry.key(skipped), value: entry.value() };
 }
 
-function encodeScore(score: number): Buffer {
+export function encodeScore(score: number): Buffer {
   return Buffer.from(String(score).replace('Infinity', 'inf'), 'latin1');
 }
 

@@ -18,6 +18,10 @@ export function toSlotId(keyspace: KeyspaceNumber, slot: Slot): number {
   return keyspace * SLOT_COUNT + slot;
 }
 
+export function keyspaceOfSlotId(slotId: number): KeyspaceNumber {
+  return Math.floor(slotId / SLOT_COUNT) as KeyspaceNumber;
+}
+
 export function toKeyId(slotId: number, key: Buffer): number {
   return slotId * KEY_HASHES + keyHash(key);
 }

@@ -59,6 +59,7 @@ export const LossResponse = Type.Object({
       lostSlots: integer('Number of slots that lose all their copies.'),
       mayLosePlainWrites: boolean('Whether the lost nodes could acknowledge a SET alone.'),
       mayLoseLoggedWrites: boolean('The same for collections, transactions and scripts.'),
+      isActiveActive: optional(boolean('Whether INCR and HSET are acknowledged like a SET.')),
     }),
   ),
   shortages: Type.Array(text(), { description: 'The disks that lack room for further copies.' }),

@@ -17,9 +17,14 @@ const ServedCommands = {
       description: 'Collections, JSON, scripts, transactions and queries.',
     }),
   ),
+  mergeable: optional(
+    Type.Object(Extents, {
+      description: 'What active-active keyspaces serve without a majority, such as INCR and HSET.',
+    }),
+  ),
 };
 
-/** The extents cover keys of all types. The two parts are present only if they differ. */
+/** The extents cover keys of all types. The parts are present only if they differ. */
 const Served = { ...Extents, ...ServedCommands };
 
 export const HealthResponse = Type.Object({ isAlive: boolean(), node: text() });

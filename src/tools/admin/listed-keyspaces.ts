@@ -6,6 +6,7 @@ export interface ListedKeyspace {
   readonly number: number;
   readonly name: string;
   readonly keys: number;
+  readonly isActiveActive?: true;
 }
 
 /** Lists the keyspaces of the cluster, ordered by number. */
@@ -20,6 +21,9 @@ export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeys
 
 export async function requestKeyspaces(cluster: Pick<Cluster, 'send'>): Promise<ListedKeyspace[]> {
   const reply = await cluster.send({ key: undefined, words: ['KV.KEYSPACES'], isRead: true });
-  const rows = reply as readonly (readonly [number, Buffer | string, number])[];
-  return rows.map(([number, name, keys]) => ({ number, name: String(name), keys }));
+  const rows = reply as readonly (readonly [number, Buffer | string, number, unknown?])[];
+  return rows.map(([number, name, keys, preset]) => {
+    const listed = { number, name: String(name), keys };
+    return String(preset) === 'active-active' ? { ...listed, isActiveActive: true } : listed;
+  });
 }

@@ -31,6 +31,11 @@ import {
   NO_PAGES,
 } from '../../../parts/datatypes/envelope.ts';
 import {
+  findInliningObstacle,
+  inlineCollection,
+  needsInlining,
+} from '../../../parts/datatypes/inlining.ts';
+import {
   classifyLastChunk,
   classifyObject,
   hasPagedHead,
@@ -240,8 +245,11 @@ class BatchBuilder {
     const state = classifyObject(saved, nowMs);
     if (state !== 'live') return state;
     const values = selectRestoredValues(keyspace, saved, nowMs);
-    if (values[0]?.isCollection) checkTrees(decodeEnvelope(values[0].value).head, []);
-    return this.#putKey(key, values.reverse());
+    const [only] = values;
+    if (!only?.isCollection) return this.#putKey(key, values.reverse());
+    const { head } = decodeEnvelope(only.value);
+    checkTrees(head, []);
+    return this.#putCollection(key, { head, pages: [] }, only.expiresAt);
   }
 
   #addChunk(chunk: Chunk): void {
@@ -263,6 +271,8 @@ class BatchBuilder {
     if (value === undefined) return 'absent';
     if (classifyLastChunk(last, this.#order.nowMs) === 'expired') return 'expired';
     if (!joined.first.isFirst) {
+      // A collection that spans batches is far above the limit. The sweeper frees its pages.
+      if (value.isCollection && this.#needsInlining(value.value)) return 'unmergeable';
       this.#addPartial(joined, value);
       return undefined;
     }
@@ -283,11 +293,20 @@ class BatchBuilder {
   #putCollection(key: Buffer, { head, pages }: BuiltCollection, expiresAt: number) {
     const id = pages.length === 0 ? NO_PAGES : this.#ids.take(this.#slot);
     const value = encodeEnvelope({ id, head });
+    if (this.#needsInlining(value)) {
+      if (findInliningObstacle(value) !== undefined) return 'unmergeable';
+      const inline = inlineCollection(value, pages);
+      return this.#putKey(key, [{ value: inline, expiresAt, isCollection: true }]);
+    }
     const exception = this.#putKey(key, [{ value, expiresAt, isCollection: true }]);
     if (exception !== undefined || id === NO_PAGES) return exception;
     const anchor = encodeAnchor({ key, keptUntilMs: this.#order.keptUntilMs, detached: [] });
     this.#putPages(id, [[ANCHOR, anchor], ...pages]);
     return undefined;
+  }
+
+  #needsInlining(value: Buffer): boolean {
+    return this.#order.keyspace.isActiveActive === true && needsInlining(value);
   }
 
   #putPages(id: CollectionId, pages: readonly NumberedPage[]): void {

@@ -63,7 +63,7 @@ export type BatchEntry = { readonly key: Buffer } & (
 /**
  * Why a key was not written as it was sent. `kept`: the key has a value, or a client has deleted it
  * during the load. `absent`: a backup has only a tombstone. `siblings-dropped`: only the newest
- * value was written.
+ * value was written. `unmergeable`: an active-active keyspace cannot store the collection.
  */
 export const LOAD_EXCEPTIONS = [
   'kept',
@@ -72,6 +72,7 @@ export const LOAD_EXCEPTIONS = [
   'siblings-dropped',
   'too-large',
   'too-many-siblings',
+  'unmergeable',
 ] as const;
 
 export type LoadException = (typeof LOAD_EXCEPTIONS)[number];

@@ -215,7 +215,8 @@ export class RecordStamper {
     const { arePages, keyspace, stamp } = this.#rules;
     const { dot } = stamp;
     const firstTime = firstTimeOf(keyspace, stamp.time);
-    const hasOrigins = !arePages && !keyspace.isLinearizable && keyspace.conflictRule !== 'merge';
+    const isOrdered = !keyspace.isLinearizable && !keyspace.isActiveActive;
+    const hasOrigins = !arePages && isOrdered && keyspace.conflictRule !== 'merge';
     const origin = { time: Math.max(0, stamp.time - ORIGIN_AGE), node: NO_NODE };
     const mayBeExclusive = !arePages && keyspace.conflictRule === 'siblings';
     const lastTime = Math.max(firstTime, (before?.time ?? 0) + 1) + values.length - 1;

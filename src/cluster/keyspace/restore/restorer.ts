@@ -20,9 +20,10 @@
 // a value expires, or the leader logs a value from before the log. There the extent `all`
 // overwrites a key, and the extent `missing` writes it if it is absent.
 
+import { printable } from '../../../base/byte-text.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { isSingleValueType, SINGLE_VALUE_TRAITS } from '../../../base/data-types.ts';
-import { KvorumError } from '../../../base/errors.ts';
+import { badOption, KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Glob } from '../../../base/glob.ts';
@@ -45,6 +46,11 @@ import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import type { WriteRequest } from '../../../dynamo/protocol/request.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import {
+  findInliningObstacle,
+  inlineCollection,
+  needsInlining,
+} from '../../../parts/datatypes/inlining.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { readPart, type SlotPart } from '../slot-reads/slot-part.ts';
 import type { SavedKey } from './restore-batches.ts';
@@ -280,15 +286,19 @@ export class Restorer {
     return 'written';
   }
 
-  /** Throws NOT_UPGRADED if a member could not read the collection. */
-  #toLoadTask({ extent, time }: RestoreRequest, chunk: Chunk): Load {
+  /**
+   * Throws NOT_UPGRADED if a member could not read the collection, and BAD_OPTION if an
+   * active-active keyspace cannot store it.
+   */
+  #toLoadTask({ extent, keyspace, time }: RestoreRequest, chunk: Chunk): Load {
     const type = chunk.value?.value.length ? typeOfValue(chunk.value) : undefined;
     const release = isSingleValueType(type) ? SINGLE_VALUE_TRAITS[type].release : undefined;
     if (release !== undefined && !this.#view.hasRelease(release)) {
       const why = `the backup has a key of the type ${type}, which needs ${formatRelease(release)}`;
       throw new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
     }
-    return { kind: 'load', chunk, time, keepsValue: extent === 'missing' };
+    const stored = this.#view.keyspace(keyspace).isActiveActive ? inlineChunk(chunk) : chunk;
+    return { kind: 'load', chunk: stored, time, keepsValue: extent === 'missing' };
   }
 
   #isWrittenSinceStart({ keyspace, time }: RestoreRequest, present: StoredObject): boolean {
@@ -307,6 +317,18 @@ export class Restorer {
     const change = { kind: 'put', value, expiresAt } as const;
     return this.#writes.write({ keyspace: at.keyspace, key: at.key, change, ...writeOptions });
   }
+}
+
+/** A collection within the limit has a single chunk. Throws BAD_OPTION. */
+function inlineChunk(chunk: Chunk): Chunk {
+  const { key, pages, value } = chunk;
+  if (!value?.isCollection || !needsInlining(value.value)) return chunk;
+  const obstacle = findInliningObstacle(value.value);
+  if (obstacle !== undefined) {
+    const fix = 'Restore it into a keyspace without this preset.';
+    throw badOption(`the key ${printable(key)} is a ${obstacle}`, fix);
+  }
+  return { ...chunk, pages: [], value: { ...value, value: inlineCollection(value.value, pages) } };
 }
 
 function isSelected({ match }: RestoreRequest, key: Buffer): boolean {

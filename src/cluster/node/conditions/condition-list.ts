@@ -3,7 +3,7 @@
 import type { Log } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import { MAJORITY_COMMANDS } from '../data-centers/stopped-commands.ts';
+import { describeMajorityCommands } from '../data-centers/stopped-commands.ts';
 import { findMissingMembers, isInMinority } from '../reachability.ts';
 import {
   areAllServed,
@@ -153,7 +153,7 @@ function findRefusals(map: ClusterMap, served: ServedRequests): HealthCondition[
   const name = map.nameOf(map.self);
   const refusals = [
     areAllServed(served) ? [] : describeRefusals(served),
-    isMajorityRefused ? describeMajorityRefusals(majority) : [],
+    isMajorityRefused ? describeMajorityRefusals(map, majority) : [],
   ].flat();
   const problem = `${name} rejects ${refusals.join(', and ')}`;
   const areEnoughAlive = served.hasQuorum && served.majority.reads === 'all';
@@ -168,9 +168,9 @@ function describeRefusals({ reads, writes }: Extents): string {
   return refusals.join(' and ');
 }
 
-function describeMajorityRefusals({ reads, writes }: Extents): string {
+function describeMajorityRefusals({ topology }: ClusterMap, { reads, writes }: Extents): string {
   const extent = reads === 'none' && writes === 'none' ? 'all' : 'some';
-  return `${extent} commands that need a majority (${MAJORITY_COMMANDS})`;
+  return `${extent} commands that need a majority (${describeMajorityCommands(topology)})`;
 }
 
 function adviseOnRefusals(map: ClusterMap, areEnoughAlive: boolean): string {

@@ -69,10 +69,13 @@ function summarizeServed(
 }
 
 function describeServed(keyspace: KeyspaceInDataCenter): string {
-  const { majority, strings } = { ...NO_COMMANDS, ...keyspace };
+  const { majority, mergeable, strings } = { ...NO_COMMANDS, ...keyspace };
   const isRefused = ({ reads, writes }: Extents) => reads === 'none' && writes === 'none';
   if (areAllServed(strings)) {
     if (areAllServed(majority)) return 'all commands';
+    if (mergeable !== undefined && areAllServed(mergeable)) {
+      return isRefused(majority) ? 'mergeable commands' : 'mergeable and some other commands';
+    }
     return isRefused(majority) ? 'only plain strings' : 'plain strings and some other commands';
   }
   if (isRefused(strings) && isRefused(majority)) return 'nothing';

@@ -12,6 +12,7 @@ import { areAllServed, servedInKeyspace } from '../served-requests.ts';
 import {
   findStoppedCommands,
   formatScope,
+  listActiveActiveKeyspaces,
   listDataCenters,
   listShownKeyspaces,
   MAJORITY_COMMANDS,
@@ -82,7 +83,11 @@ function findLossWeaknesses(
     return [...losses.values()].every((loss) => loss.majority.includes(name));
   };
   // Where even plain strings stop, the levels are the first thing to change.
-  const stopped = majority.filter((name) => keepsCopies(name) && !strings.includes(name));
+  // An active-active keyspace is meant to do without a majority.
+  const merging = listActiveActiveKeyspaces(cluster);
+  const stopped = majority.filter((name) => {
+    return keepsCopies(name) && !strings.includes(name) && !merging.includes(name);
+  });
   const tied = losses.size === 2 ? stopped.filter(survivesNone) : [];
   return [
     ...warn(withoutCopy, 'lose keys', 'set a number of copies for a further data center'),

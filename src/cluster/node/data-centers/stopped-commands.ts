@@ -83,6 +83,22 @@ export function listShownKeyspaces({ layouts }: Pick<PlacedCluster, 'layouts'>):
 
 /** The commands that need a majority, in few words. docs/operating/monitor.md lists them all. */
 export const MAJORITY_COMMANDS = 'collections, JSON, scripts, transactions and queries';
+/** The same in an active-active keyspace. */
+const UNMERGEABLE_COMMANDS = 'conditions, pops, lists, streams, JSON, scripts and queries';
+
+/** Returns the names of the shown keyspaces that are active-active. */
+export function listActiveActiveKeyspaces(cluster: Pick<PlacedCluster, 'layouts'>): string[] {
+  return listShownKeyspaces(cluster).flatMap((each) => (each.isActiveActive ? each.name : []));
+}
+
+/** Lists the commands that need a majority in the keyspaces of a cluster. */
+export function describeMajorityCommands(cluster: PlacedCluster): string {
+  const merging = listActiveActiveKeyspaces(cluster);
+  if (merging.length === 0) return MAJORITY_COMMANDS;
+  const scope = formatScope(cluster, merging);
+  if (scope === '') return UNMERGEABLE_COMMANDS;
+  return `${MAJORITY_COMMANDS}, except for mergeable commands${scope}`;
+}
 
 /** Describes what stops, as the object of a sentence. Undefined if nothing stops. */
 export function describeStoppedCommands(
@@ -93,10 +109,15 @@ export function describeStoppedCommands(
     return keyspaces.length === 0 ? [] : `${commands}${formatScope(cluster, keyspaces)}`;
   };
   const stringWrites = strings.filter((name) => !stringReads.includes(name));
+  const merging = listActiveActiveKeyspaces(cluster);
+  const { merged = [], logged = [] } = Object.groupBy(majority, (name) => {
+    return merging.includes(name) ? 'merged' : 'logged';
+  });
   const parts = [
     describe('plain strings', stringReads),
     describe('writes of plain strings', stringWrites),
-    describe(MAJORITY_COMMANDS, majority),
+    describe(MAJORITY_COMMANDS, logged),
+    describe(UNMERGEABLE_COMMANDS, merged),
     stopsChanges ? 'changes of members and keyspaces' : [],
   ].flat();
   return parts.length === 0 ? undefined : parts.join(', and ');

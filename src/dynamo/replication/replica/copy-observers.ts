@@ -13,12 +13,12 @@ import {
   NO_PAGES,
 } from '../../../parts/datatypes/envelope.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
-import type { Actor } from '../../causality/dot.ts';
+import type { Actor, Dot } from '../../causality/dot.ts';
 import { hasCollection } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { deadFrom, EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
-import type { StoredObject } from '../../causality/stored-object.ts';
-import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import { isMerged, type StoredObject } from '../../causality/stored-object.ts';
+import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { ChangeSource } from '../register/change-source.ts';
@@ -133,8 +133,7 @@ export class CopyObservers {
     this.#sizeMonitor.note(this.#context.view.keyspace(at.keyspace), at, before, after);
     if (this.listeners.hasSlot(at)) this.listeners.notify(at, at.key);
     if (this.onChange !== undefined && !isPage(at)) {
-      const [last, ...others] = after.siblings;
-      const { actor = 0, counter = 0 } = others.length > 0 ? {} : (last?.dot ?? {});
+      const { actor = 0, counter = 0 } = findOnlyWrite(objects) ?? {};
       this.onChange({ keyspace: at.keyspace, key: at.key, actor, counter });
     }
     this.#updateIndexes(at, objects);
@@ -241,6 +240,16 @@ export class CopyObservers {
     // The other sources change no value that clients can read.
     if (source === 'flush' || source === 'load') this.onChange?.(undefined);
   }
+}
+
+/**
+ * Returns the write that has produced a copy. A merge of concurrent increments or elements changes
+ * the value under a dot that readers already know.
+ */
+function findOnlyWrite({ before, after }: Objects): Dot | undefined {
+  const [only, ...others] = after.siblings;
+  if (only === undefined || others.length > 0) return undefined;
+  return isMerged(after) && covers(before.context, only.dot) ? undefined : only.dot;
 }
 
 /**

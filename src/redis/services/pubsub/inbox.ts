@@ -7,7 +7,8 @@
 // One such _round_ serves all publications that have arrived before it.
 //
 // A round ends without the nodes that do not respond. If a predecessor arrives from them later, the
-// subscribers of its channel may have seen a gap, and are disconnected.
+// subscribers of its channel may have seen a gap, and are disconnected. A round for active-active
+// keyspaces asks only this data center, and the events of the others are delivered as they arrive.
 
 import { assert } from '../../../base/assert.ts';
 import { type Clock, type Log, sleep } from '../../../base/host/host.ts';

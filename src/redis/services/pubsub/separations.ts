@@ -12,7 +12,7 @@ import type { ServerLink } from '../../../cluster/node/server-link.ts';
  */
 export const MINORITY_MS = 5_000;
 /** The nodes of a data center that returns become reachable one by one, within this time. */
-const RETURN_MS = 10_000;
+export const RETURN_MS = 10_000;
 const NEVER = Number.NEGATIVE_INFINITY;
 
 /**

@@ -4,6 +4,8 @@
 // - A sender has given up batches, or does not know whether a command was committed.
 // - A sender has restarted or become unreachable while a topic was active there. A sender that is
 //   silent, but whose connection is open, may only be paused, and gets time to return.
+//   The events of active-active keyspaces are in doubt only until a far sender proves to have ended,
+//   because they may follow the later events of this data center.
 // - A sender has ended while this node was frozen or cut off, so batches may have waited there.
 // - This node has reached fewer than half of the members for a while, and no majority of its own
 //   data center, unless the others have all stopped in order (separations.ts).
@@ -12,6 +14,8 @@
 import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
+import { databaseOf, keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
+import { keyspaceOfSlotId } from '../../commands/key-rank.ts';
 import { Announcements } from './announcements.ts';
 import {
   type Batch,
@@ -22,8 +26,16 @@ import {
 } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
 import { decodePublications, type Publication } from './publication.ts';
-import { Separations } from './separations.ts';
-import { ALL_TOPICS, addTopics, coversTopic, NO_TOPICS, type Topics } from './topics.ts';
+import { RETURN_MS, Separations } from './separations.ts';
+import {
+  ALL_TOPICS,
+  addTopics,
+  coversTopic,
+  findDatabase,
+  NO_TOPICS,
+  splitByDatabase,
+  type Topics,
+} from './topics.ts';
 
 export interface SourceListener {
   /** The topics on which expired keys are reported. */
@@ -53,6 +65,8 @@ interface Source {
    */
   silence: 'alive' | 'down' | undefined;
   openRequestCount: number;
+  /** The events that are lost unless the same run of the far sender is heard again. */
+  doubt: { readonly topics: Topics; readonly sinceMs: number } | undefined;
 }
 
 const WATCH_MS = 500;
@@ -68,6 +82,7 @@ const RESUMPTION_POLL_MS = 20;
 /** How long the batches are awaited that a confirmation has overtaken. */
 const BATCH_WAIT_MS = 1_000;
 const BATCH_POLL_MS = 2;
+const UNREACHABLE = 'another node has become unreachable while it was publishing';
 
 export class Sources {
   readonly #servers: ServerLink;
@@ -108,10 +123,19 @@ export class Sources {
 
   /**
    * Resolves when all publications of the commands that are open in these slots on other nodes have
-   * arrived. Resolves with false if some node has not confirmed that.
+   * arrived. Resolves with false if some node has not confirmed that. The writes of an active-active
+   * keyspace have no order between data centers, so only the near nodes confirm its slots.
    */
   async confirm(slotIds: readonly number[]): Promise<boolean> {
-    const confirmations = this.#listPublishers().map((node) => this.#confirmWith(node, slotIds));
+    const servers = this.#servers;
+    const { keyspaces } = servers;
+    const farSlotIds = slotIds.filter((slotId) => {
+      return !keyspaceAt(keyspaces, keyspaceOfSlotId(slotId))?.isActiveActive;
+    });
+    const confirmations = this.#listPublishers().map((node) => {
+      if (servers.findFarDataCenter(node) === undefined) return this.#confirmWith(node, slotIds);
+      return farSlotIds.length === 0 || this.#confirmWith(node, farSlotIds);
+    });
     const results = await Promise.all(confirmations);
     // A subscriber must be disconnected before it sees a message after a gap.
     await this.#announcements.whenAnswered();
@@ -147,6 +171,7 @@ export class Sources {
         hasAskedOthers: false,
         silence: undefined,
         openRequestCount: 0,
+        doubt: undefined,
       };
       this.#sources.set(node, source);
     }
@@ -199,7 +224,10 @@ export class Sources {
     if (source.run !== run) {
       this.#noteFreeze();
       this.#reportBacklog(source);
-      this.#noteEnd(source, 'another node has restarted while it was publishing');
+      this.#reportDoubt(source);
+      this.#noteEnd(source, (lost) => {
+        this.#listener.onLoss(lost, 'another node has restarted while it was publishing');
+      });
       source.run = run;
       source.acceptedNumber = 0;
       source.hasEnded = false;
@@ -207,17 +235,18 @@ export class Sources {
     source.heardMs = this.#clock.monotonicMs();
     source.silence = undefined;
     source.hasAskedOthers = false;
+    source.doubt = undefined;
   }
 
   /** Reports a loss on the topics that were active when the sender's run ended. */
-  #noteEnd(source: Source, why: string): void {
+  #noteEnd(source: Source, onLoss: (lost: Topics) => void): void {
     let reported = NO_TOPICS;
     const report = (announced: Topics, ageMs: number) => {
       const lost = announced.filter((topic) => !coversTopic(reported, topic));
       // Each node is asked regularly, so an older state is from before the subscribers.
       if (lost.length === 0 || !this.#wasListening(ageMs - QUIET_MS)) return;
       reported = addTopics(reported, lost);
-      this.#listener.onLoss(lost, why);
+      onLoss(lost);
     };
     const { hasEnded, hasAskedOthers, node, run } = source;
     const topics = source.activeTopics;
@@ -226,6 +255,31 @@ export class Sources {
     report(topics, this.#clock.monotonicMs() - source.heardMs);
     if (run === undefined || hasEnded || hasAskedOthers || !this.#wasListening(0)) return;
     this.#announcements.askOthers({ sender: node, run }, report);
+  }
+
+  /** Reports the topics of an unreachable sender as lost, except for those that stay in doubt. */
+  #noteUnreachable(source: Source, topics: Topics): void {
+    const { keyspaces } = this.#servers;
+    const merging = keyspaces.filter((each) => each.isActiveActive).map(databaseOf);
+    if (merging.length === 0 || this.#servers.findFarDataCenter(source.node) === undefined) {
+      this.#listener.onLoss(topics, UNREACHABLE);
+      return;
+    }
+    const parts = splitByDatabase(topics, keyspaces.map(databaseOf));
+    const { doubtful = [], lost = [] } = Object.groupBy(parts, (topic) => {
+      return merging.includes(findDatabase(topic) ?? -1) ? 'doubtful' : 'lost';
+    });
+    this.#listener.onLoss(lost, UNREACHABLE);
+    const sinceMs = source.doubt?.sinceMs ?? this.#clock.monotonicMs();
+    source.doubt = { topics: addTopics(source.doubt?.topics ?? NO_TOPICS, doubtful), sinceMs };
+  }
+
+  #reportDoubt(source: Source): void {
+    const { doubt } = source;
+    source.doubt = undefined;
+    if (doubt !== undefined && this.#wasListening(this.#clock.monotonicMs() - doubt.sinceMs)) {
+      this.#listener.onLoss(doubt.topics, UNREACHABLE);
+    }
   }
 
   /** Reports a loss if the sender's ended run may have had unsent batches for this node. */
@@ -311,8 +365,12 @@ export class Sources {
     source.openRequestCount -= 1;
     if (confirmation === undefined) {
       source.silence = this.#findState(node);
-      if (this.#separations.provesEnd(node, startMs)) this.#reportBacklog(source);
-      this.#noteEnd(source, 'another node has become unreachable while it was publishing');
+      if (this.#separations.provesEnd(node, startMs)) {
+        this.#reportBacklog(source);
+        // A request can fail before gossip shows that the whole data center is away.
+        if (startMs > (source.doubt?.sinceMs ?? startMs) + RETURN_MS) this.#reportDoubt(source);
+      }
+      this.#noteEnd(source, (topics) => this.#noteUnreachable(source, topics));
       return this.#hasStopped(node);
     }
     this.#noteRun(source, confirmation.run);

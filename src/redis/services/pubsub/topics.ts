@@ -96,6 +96,25 @@ export function addTopics(topics: Topics, added: Topics): Topics {
   return added.reduce(addTopic, topics);
 }
 
+/** Replaces each topic that covers the events of several databases by a topic for each. */
+export function splitByDatabase(topics: Topics, databases: readonly number[]): Topics {
+  return topics.flatMap((topic) => {
+    if (!isEventFamily(topic.family) || findDatabase(topic) !== undefined) return topic;
+    const start = topic.family === 'keys' ? KEY_PREFIX : '__keyevent@';
+    const parts = databases.map((database) => ({ ...topic, text: `${start}${database}__:` }));
+    return parts.filter((part) => covers(topic, part));
+  });
+}
+
+/** Returns the database if the topic covers only the events of one. */
+export function findDatabase({ family, text }: Topic): number | undefined {
+  return isEventFamily(family) ? keyspaceOfEventChannel(text) : undefined;
+}
+
+function isEventFamily(family: Family): boolean {
+  return family !== 'channels' && family !== 'shardChannels';
+}
+
 export function coversTopic(topics: Topics, topic: Topic): boolean {
   return topics.some((each) => covers(each, topic));
 }

@@ -24,6 +24,7 @@ const MAIN_FIELDS: readonly (readonly OptionField[])[] = [
   [
     ['consistency', 'Consistency', ['eventual', 'linearizable']],
     ['conflict-rule', 'Conflict rule', ['latest', 'siblings']],
+    ['preset', 'Preset', ['local-quorum', 'active-active']],
   ],
   [
     ['n', 'Copies', '3'],

@@ -119,7 +119,9 @@ export function KeyspacesPage(): Child {
   );
 }
 
-function describeConsistency({ isLinearizable, conflictRule, merge }: Keyspace): Child {
+function describeConsistency(keyspace: Keyspace): Child {
+  const { conflictRule, isActiveActive, isLinearizable, merge } = keyspace;
+  if (isActiveActive) return pill('Active-active', 'info');
   if (isLinearizable) return pill('Linearizable', 'info');
   if (merge !== undefined) return pill(`Merged by ${merge.name}`);
   return pill(conflictRule === 'latest' ? 'Latest write wins' : 'Keeps siblings');

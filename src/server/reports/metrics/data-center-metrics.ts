@@ -24,8 +24,8 @@ function listCopies({ keyspaces, name }: DataCenterStatus) {
 }
 
 function listServed({ keyspaces, name }: DataCenterStatus) {
-  return keyspaces.flatMap(({ majority, name: keyspace, strings }) => {
-    return Object.entries({ strings, majority }).flatMap(([commands, extents]) => {
+  return keyspaces.flatMap(({ majority, mergeable, name: keyspace, strings }) => {
+    return Object.entries({ strings, mergeable, majority }).flatMap(([commands, extents]) => {
       return Object.entries(extents ?? {}).map(([requests, keys]) => {
         return { data_center: name, keyspace, commands, requests, keys };
       });

@@ -1,6 +1,7 @@
 // KV.KEYSPACES and KV.SCAN list the contents of a cluster, for transactions that copy all of it.
 //
-//   KV.KEYSPACES                              → [number, name, keys] of each keyspace
+//   KV.KEYSPACES                              → [number, name, keys] of each keyspace, and then
+//                                               `active-active` if it has that preset
 //   KV.SCAN cursor [COUNT n] [MATCH pattern] [SLOTS from to]
 //                                             → the next cursor and some keys, as SCAN
 //
@@ -46,7 +47,8 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
         return session.account.rights.denial(use) === undefined;
       });
       const listed = allowed.map(async (each): Promise<Reply> => {
-        return [databaseOf(each), Buffer.from(each.name), await store.countKeys(each.number)];
+        const row = [databaseOf(each), Buffer.from(each.name), await store.countKeys(each.number)];
+        return each.isActiveActive ? [...row, Buffer.from('active-active')] : row;
       });
       return await Promise.all(listed);
     },

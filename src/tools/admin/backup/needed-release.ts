@@ -7,12 +7,13 @@ import {
   SINGLE_VALUE_TYPES,
 } from '../../../base/data-types.ts';
 import type { Glob } from '../../../base/glob.ts';
-import { SEARCH_RELEASE } from '../../../base/release.ts';
+import { ACTIVE_ACTIVE_RELEASE, SEARCH_RELEASE } from '../../../base/release.ts';
 import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
-import { listSavedHeads } from '../../../cluster/node/backup-format.ts';
+import { isHead, listSavedValues } from '../../../cluster/node/backup-format.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import type { Definitions } from '../../../server/api/maintenance.ts';
 import type { BackupStore } from './backup-store.ts';
+import type { ClusterKeyspace } from './cluster-copies.ts';
 import { LayerReader } from './layer-reader.ts';
 import type { StoredPart } from './slot-file.ts';
 
@@ -24,15 +25,17 @@ export const UNNAMED_RELEASE_MAX = 6;
 
 /** No key needs a later release. */
 export const NEWEST_TYPE_RELEASE = Math.max(
+  ACTIVE_ACTIVE_RELEASE,
   ...SINGLE_VALUE_TYPES.map((type) => SINGLE_VALUE_TRAITS[type].release),
 );
 
 /** Counts only the keys that match. Throws BAD_BYTES, also for a type of a later release. */
 export function findReleaseOfPart(part: SlotPart, match?: Glob): number {
   let release = BASE_RELEASE;
-  for (const { key, head } of listSavedHeads(part)) {
+  for (const { key, saved } of listSavedValues(part)) {
     if (match?.matches(key) === false) continue;
-    const type = typeOfValue(head);
+    if (saved.table !== undefined) release = Math.max(release, ACTIVE_ACTIVE_RELEASE);
+    const type = isHead(saved) ? typeOfValue(saved) : undefined;
     if (isSingleValueType(type)) release = Math.max(release, SINGLE_VALUE_TRAITS[type].release);
   }
   return release;
@@ -57,6 +60,10 @@ export async function findReleaseOfFile(
   return release;
 }
 
-export function findReleaseOfDefinitions({ indexes = [] }: Definitions): number {
+export function findReleaseOfDefinitions({
+  indexes = [],
+  keyspaces = [],
+}: Definitions & { readonly keyspaces?: readonly ClusterKeyspace[] }): number {
+  if (keyspaces.some((each) => each.isActiveActive)) return ACTIVE_ACTIVE_RELEASE;
   return indexes.length > 0 ? SEARCH_RELEASE : BASE_RELEASE;
 }

@@ -18,6 +18,7 @@ import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
 import { selectDefinitions } from './restore-definitions.ts';
 import { refuseOldCluster } from './restore-release.ts';
+import { refuseUnmergeableKeys } from './unmergeable-keys.ts';
 
 export interface RestoreRequest {
   readonly store: BackupStore;
@@ -100,7 +101,7 @@ function listUnusedKeyspaces({ definitions, keyspaces }: Manifest): SavedKeyspac
 
 /**
  * Rejects with NO_SUCH_KEYSPACE, with NOT_UPGRADED if the cluster is too old, or with BAD_OPTION
- * if a keyspace has keys or would lose siblings.
+ * if a keyspace has keys, would lose siblings, or cannot store a collection.
  */
 export async function planRestore(request: RestoreRequest): Promise<RestorePlan> {
   const { cluster, extent, isDryRun, manifest, match, store } = request;
@@ -114,14 +115,8 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   const { chosen, steps } = await chooseKeyspaces(selection, current);
   const definitions = chooseDefinitions(request);
   const { slots } = selection;
-  await refuseOldCluster(cluster, {
-    store,
-    manifest,
-    slots,
-    keyspaces: chosen,
-    match: glob,
-    definitions,
-  });
+  const selected = { store, manifest, slots, match: glob };
+  await refuseOldCluster(cluster, { ...selected, keyspaces: chosen, definitions });
   const planned = steps.map((step) => step.saved);
   const targets = [...planned, ...current];
   const missing = chosen.filter(({ name }) => !includesName(targets, name));
@@ -134,6 +129,7 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
     const dropped = isNarrower ? await countSiblings(selection, saved) : undefined;
     if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
     const isNew = planned.includes(target);
+    if (target.isActiveActive && !isNew) await refuseUnmergeableKeys(selected, saved);
     keyspaces.push({ saved, dropped, isNew });
   }
   const records = await planRecords(

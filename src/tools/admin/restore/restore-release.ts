@@ -4,6 +4,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import type { Glob } from '../../../base/glob.ts';
 import { formatRelease } from '../../../base/release.ts';
+import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
 import type { Definitions } from '../../../server/api/maintenance.ts';
 import { type Manifest, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
@@ -18,13 +19,16 @@ import {
 import type { SavedSlots } from '../backup/saved-slots.ts';
 import { readSlot } from './restore-portions.ts';
 
-/** What a restore would write. */
-export interface SelectedContents {
+export interface SelectedKeys {
   readonly store: BackupStore;
   readonly manifest: Manifest;
   readonly slots: SavedSlots;
-  readonly keyspaces: readonly SavedKeyspace[];
   readonly match: Glob | undefined;
+}
+
+/** What a restore would write. */
+export interface SelectedContents extends SelectedKeys {
+  readonly keyspaces: readonly SavedKeyspace[];
   readonly definitions: Definitions | undefined;
 }
 
@@ -55,20 +59,23 @@ export async function refuseOldCluster(
   if (needed > release) throw refuse('its indexes', needed, 'add --keys-only');
 }
 
-async function findReleaseOfKeys(
-  { manifest, match, slots, store }: SelectedContents,
+async function findReleaseOfKeys(selected: SelectedKeys, saved: SavedKeyspace): Promise<number> {
+  let release = BASE_RELEASE;
+  for await (const part of readSelectedParts(selected, saved)) {
+    release = Math.max(release, findReleaseOfPart(part, selected.match));
+  }
+  return release;
+}
+
+/** Yields the parts that a restore would send. They may also have keys that do not match. */
+export async function* readSelectedParts(
+  { manifest, match, slots, store }: SelectedKeys,
   { flushed = 0, number }: SavedKeyspace,
-): Promise<number> {
+): AsyncGenerator<SlotPart> {
   const layers = slots.of(number);
   // The restore itself reports the damage.
   const onDamaged = () => undefined;
   const contents = { store, layers, match, savedAtMs: timeOf(manifest), flushed, onDamaged };
   const reader = new LayerReader(store, layers);
-  let release = BASE_RELEASE;
-  for (const [slot] of sortSlots(layers)) {
-    for await (const part of readSlot(contents, reader, slot)) {
-      release = Math.max(release, findReleaseOfPart(part, match));
-    }
-  }
-  return release;
+  for (const [slot] of sortSlots(layers)) yield* readSlot(contents, reader, slot);
 }

@@ -1,7 +1,7 @@
 // Restores the saved slots of an empty keyspace as tables (load/table-load.ts).
 
 import { ByteReader } from '../../../base/bytes.ts';
-import { KvorumError } from '../../../base/errors.ts';
+import { badOption, KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { BatchResult } from '../../../cluster/keyspace/load/load-batch.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
@@ -63,6 +63,10 @@ function countResult({ keys, exceptions }: BatchResult, keyspace: string): Resto
         `a key of the backup exceeds the ${limit} of keyspace "${keyspace}"`,
         'Raise it with kvorum keyspace alter, and repeat the restore with --missing.',
       );
+    }
+    if (exception === 'unmergeable') {
+      const why = `the active-active keyspace "${keyspace}" cannot store a collection of the backup`;
+      throw badOption(why, 'Restore it into a keyspace without this preset.');
     }
     if (exception === 'kept') countOutcome(counts, 'left');
     else countOutcome(counts, exception === 'siblings-dropped' ? 'written' : exception);

@@ -22,6 +22,7 @@ const SEMANTIC_SETTINGS: readonly (keyof KeyspaceTable)[] = [
   'conflict-rule',
   'merge',
   'consistency',
+  'preset',
 ];
 
 /** Returns the `[[keyspaces]]` TOML tables that define these keyspaces. */

@@ -88,11 +88,15 @@ function formatLoss(report: LossReport): string {
   ].join('\n');
 }
 
-function describeRisk({ lostSlots, mayLoseLoggedWrites, mayLosePlainWrites }: KeyspaceLoss) {
+function describeRisk(loss: KeyspaceLoss): string {
+  const { isActiveActive, lostSlots, mayLoseLoggedWrites, mayLosePlainWrites } = loss;
   if (lostSlots === SLOT_COUNT) return 'all keys';
   if (lostSlots > 0) return `all keys of ${lostSlots} slots, and the last writes of all kinds`;
   if (mayLoseLoggedWrites) return 'the last writes of all kinds, and parts of transactions';
-  return mayLosePlainWrites ? 'the last plain writes, such as SET' : 'no acknowledged write';
+  if (!mayLosePlainWrites) return 'no acknowledged write';
+  return isActiveActive
+    ? 'the last mergeable writes, such as SET, INCR and HSET'
+    : 'the last plain writes, such as SET';
 }
 
 function formatCopies(copies: number | Copies): string {

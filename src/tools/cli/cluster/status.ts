@@ -258,11 +258,13 @@ function readEarlierHealth(page: StatusPage) {
 
 const SERVED = { all: 'are served', some: 'of some slots are refused', none: 'are refused' };
 
-function formatRejections({ majority, reads, strings, writes }: StatusPage): string {
+function formatRejections({ majority, mergeable, reads, strings, writes }: StatusPage): string {
   if (strings?.reads === 'all' && strings.writes === 'all') {
     const isTotal = majority?.reads === 'none' && majority.writes === 'none';
     const others = isTotal ? 'commands that need a majority' : 'some commands that need a majority';
-    return `plain strings are served, but ${others} are refused`;
+    const merges = mergeable?.reads === 'all' && mergeable.writes === 'all';
+    const served = `plain strings${merges ? ' and the mergeable commands of active-active keyspaces' : ''}`;
+    return `${served} are served, but ${others} are refused`;
   }
   if (reads === 'none' && writes === 'none') return 'reads and writes are refused';
   if (reads === writes) return 'some slots lack a quorum';

@@ -45,6 +45,8 @@ export interface KeyspaceLoss {
   readonly mayLosePlainWrites: boolean;
   /** The same for a write through the log, such as HSET or a transaction. */
   readonly mayLoseLoggedWrites: boolean;
+  /** Set if the plain writes include the mergeable commands, such as INCR and HSET. */
+  readonly isActiveActive?: true;
 }
 
 export function reportLoss(
@@ -63,7 +65,12 @@ export function reportLoss(
       copiesBefore: before.copies ?? before.n,
       copiesAfter: after.copies ?? after.n,
     };
-    return { name: keyspace.name, ...copies, ...assessKeyspace(map, keyspace, next) };
+    return {
+      name: keyspace.name,
+      ...copies,
+      ...assessKeyspace(map, keyspace, next),
+      ...(keyspace.isActiveActive && { isActiveActive: true as const }),
+    };
   });
   const keyspaces = losses.filter(({ lostSlots }, at) => {
     const isNamed = !isPlainDatabase(topology.served[at] as Keyspace);

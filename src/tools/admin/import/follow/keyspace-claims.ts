@@ -49,6 +49,16 @@ export class KeyspaceClaims {
     return database === only ? home : undefined;
   }
 
+  isActiveActive(keyspace: string): boolean {
+    return this.#findDefinition(keyspace)?.isActiveActive === true;
+  }
+
+  #findDefinition(keyspace: string): ReportResponse | undefined {
+    return this.#options.definitions.find(({ name, number }) => {
+      return keyspace === name || keyspace === String(number);
+    });
+  }
+
   /**
    * Claims the home keyspace, and the keyspaces that an earlier importer of the source has left.
    */
@@ -115,9 +125,7 @@ export class KeyspaceClaims {
 
   /** A later command of the source would miss a key that the cluster has removed by itself. */
   async #refuseOwnDeletions(keyspace: string): Promise<void> {
-    const definition = this.#options.definitions.find(({ name, number }) => {
-      return keyspace === name || keyspace === String(number);
-    });
+    const definition = this.#findDefinition(keyspace);
     if (definition === undefined) {
       throw badOption(
         `keyspace ${keyspace} was created after this import began`,

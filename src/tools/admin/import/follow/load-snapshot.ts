@@ -11,6 +11,7 @@ import {
   type CollectionPart,
   fieldPart,
 } from '../../../../parts/datatypes/collection-part.ts';
+import { findInliningObstacle } from '../../../../parts/datatypes/inlining.ts';
 import { ByteInput } from '../../../../parts/rdb/byte-input.ts';
 import type { ClusterRequest } from '../../../client/cluster.ts';
 import {
@@ -109,10 +110,16 @@ export async function loadSnapshot(
 async function countKeys({ claims, content }: Copy): Promise<SourceSize> {
   const total = { keys: 0, bytes: 0 };
   let visited = 0;
-  for (const found of content.keys.all({ hasValues: false })) {
+  const merging = content.keys.keyspaces().filter((database) => {
+    return claims.isActiveActive(claims.keyspaceOf(database) ?? '');
+  });
+  for (const found of content.keys.all({ hasValues: merging.length > 0 })) {
     if (++visited % KEYS_PER_TICK === 0) await nextTick();
     if (claims.keyspaceOf(found.keyspace) === undefined || isOwnKey(found.key)) continue;
-    if (isUnsupportedKey(found)) content.omissions.add(found.misfit, found.key);
+    const isMerged = 'envelope' in found && merging.includes(found.keyspace);
+    const obstacle = isMerged ? findInliningObstacle(found.envelope) : undefined;
+    if (obstacle !== undefined) content.omissions.add(obstacle, found.key);
+    else if (isUnsupportedKey(found)) content.omissions.add(found.misfit, found.key);
     else if (found.key.length > KEY_BYTES_MAX) content.omissions.add(LONG_KEY, found.key);
     else {
       total.keys += 1;

@@ -41,6 +41,7 @@ export const LEFT_OUT = {
   siblingsDropped: { leftOut: 'siblings of a key whose keyspace keeps only the newest value' },
   tooLarge: { leftOut: 'value over the object-max of its keyspace' },
   tooManySiblings: { leftOut: 'key over the siblings-max of its keyspace' },
+  unmergeable: { leftOut: 'collection that an active-active keyspace cannot store' },
 } as const;
 /** Maps the error codes of keyspace limits to their outcomes. */
 const REFUSALS = new Map<string, Outcome>([

@@ -3,6 +3,8 @@
 import { setImmediate as nextTick } from 'node:timers/promises';
 import type { CollectionType } from '../../../../base/data-types.ts';
 import { badOption, hasCode, KvorumError } from '../../../../base/errors.ts';
+import { isMergeableType } from '../../../../parts/datatypes/elements.ts';
+import { findInliningObstacle } from '../../../../parts/datatypes/inlining.ts';
 import {
   isExpiredKey,
   isUnsupportedKey,
@@ -45,6 +47,8 @@ export class ImportPlan {
   readonly #destinations = new Map<string, string>();
   /** The types of the collections in the source. */
   readonly #types = new Set<CollectionType>();
+  /** The source keyspaces whose targets are known to be active-active. */
+  readonly #activeActive = new Set<string>();
   #isKeyspaceMissing = false;
 
   /**
@@ -70,7 +74,27 @@ export class ImportPlan {
       if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
       else if (!isExpiredKey(found, nowMs)) plan.unsupportedKeys.add(reason, key);
     }
+    if (plan.#types.values().some(isMergeableType))
+      await plan.#excludeUnmergeableKeys(content, target);
     return plan;
+  }
+
+  /** Takes the collections out of the plan that their active-active keyspace cannot store. */
+  async #excludeUnmergeableKeys({ keys }: SourceContent, target: ImportTarget): Promise<void> {
+    const listed = this.targetKeyspaces ?? (await listIfCountable(target));
+    let visited = 0;
+    for (const [keyspace, destination] of this.#destinations) {
+      if (!findListed(listed, destination)?.isActiveActive) continue;
+      for (const found of keys.all({ keyspace, hasValues: true })) {
+        if (++visited % KEYS_PER_TICK === 0) await nextTick();
+        if (!('envelope' in found) || this.reasonToSkip(found) !== undefined) continue;
+        const obstacle = findInliningObstacle(found.envelope);
+        if (obstacle === undefined) continue;
+        this.counts.set(keyspace, (this.counts.get(keyspace) ?? 0) - 1);
+        if (!isExpiredKey(found, Date.now())) this.unsupportedKeys.add(obstacle, found.key);
+      }
+      this.#activeActive.add(keyspace);
+    }
   }
 
   get importable(): number {
@@ -90,6 +114,9 @@ export class ImportPlan {
     if (isUnsupportedKey(found))
       return `${found.misfit}${found.mayBeEmpty ? ', possibly empty' : ''}`;
     if (found.key.length > KEY_BYTES_MAX) return LONG_KEY;
+    if ('envelope' in found && this.#activeActive.has(found.keyspace)) {
+      return findInliningObstacle(found.envelope);
+    }
     if (this.#destinations.has(found.keyspace)) return undefined;
     return `key for keyspace ${found.keyspace}, which does not exist`;
   }
@@ -148,9 +175,7 @@ export class ImportPlan {
     const mayHaveAliases = named.length > 1 && named.some((keyspace) => !/^\d+$/.test(keyspace));
     if (compares || mayHaveAliases) this.targetKeyspaces = await target.listKeyspaces();
     const nameOf = (nameOrNumber: string) => {
-      const matches = ({ name, number }: ListedKeyspace) =>
-        nameOrNumber === name || nameOrNumber === String(number);
-      return this.targetKeyspaces?.find(matches)?.name ?? nameOrNumber;
+      return findListed(this.targetKeyspaces, nameOrNumber)?.name ?? nameOrNumber;
     };
     if (chosen !== undefined) this.sources.set(nameOf(chosen), []);
     for (const [keyspace, destination] of this.#destinations) {
@@ -168,5 +193,19 @@ export class ImportPlan {
       const fix = 'Nothing was written. Give each its own keyspace, or remove one of the keys.';
       throw badOption(`${what} of ${content.name}, which all go to keyspace ${name}`, fix);
     }
+  }
+}
+
+function findListed(listed: readonly ListedKeyspace[] | undefined, nameOrNumber: string) {
+  return listed?.find(({ name, number }) => [name, String(number)].includes(nameOrNumber));
+}
+
+/** The list needs the counts of all nodes, which an import does not. The nodes check keys too. */
+async function listIfCountable(target: ImportTarget) {
+  try {
+    return await target.listKeyspaces();
+  } catch (error) {
+    if (hasCode(error, 'NO_ANSWER')) return undefined;
+    throw error;
   }
 }

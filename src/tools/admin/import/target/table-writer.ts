@@ -43,6 +43,7 @@ const OUTCOMES: Readonly<Record<LoadException, Outcome>> = {
   'siblings-dropped': LEFT_OUT.siblingsDropped,
   'too-large': LEFT_OUT.tooLarge,
   'too-many-siblings': LEFT_OUT.tooManySiblings,
+  unmergeable: LEFT_OUT.unmergeable,
 };
 
 export interface TableWriterOptions extends Pick<SenderOptions, 'send'> {

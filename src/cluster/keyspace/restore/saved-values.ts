@@ -1,9 +1,11 @@
-// Finds the heads of the collections in a part of a backup, without decoding its strings.
+// Finds the heads of the collections, and the tables of active-active keys, in a part of a backup.
+// It decodes no plain string.
 
 import { ByteReader } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
+import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import { type ChunkValue, readChunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
@@ -12,16 +14,16 @@ import type { SlotPart } from '../slot-reads/slot-part.ts';
 /** The keyspace is not part of an item. */
 const ANY_KEYSPACE = 0 as KeyspaceNumber;
 
-export interface SavedHead {
+export interface SavedValue {
   readonly key: Buffer;
-  readonly head: Pick<ChunkValue, 'isCollection' | 'value'>;
+  readonly saved: ChunkValue & Pick<Sibling, 'table'>;
 }
 
-/** Throws BAD_BYTES. */
-export function* listSavedHeads({ isChunk, items }: SlotPart): Generator<SavedHead> {
+/** Yields at least the heads, and the siblings with a table. Throws BAD_BYTES. */
+export function* listSavedValues({ isChunk, items }: SlotPart): Generator<SavedValue, undefined> {
   if (isChunk) {
     const { key, value } = readChunk(new ByteReader(items));
-    if (value !== undefined && isHead(value)) yield { key, head: value };
+    if (value !== undefined) yield { key, saved: value };
     return;
   }
   const plain = new PlainObject();
@@ -31,11 +33,11 @@ export function* listSavedHeads({ isChunk, items }: SlotPart): Generator<SavedHe
     if (value.length === 0 || isPageSpan(key)) continue;
     if (plain.read(value.bytes, value.from, value.length)) continue;
     const { siblings } = decodeObject(value.view());
-    for (const head of siblings.filter(isHead)) yield { key: key.view(), head };
+    for (const saved of siblings) yield { key: key.view(), saved };
   }
 }
 
 /** An expired collection may have lost its bytes. */
-function isHead({ isCollection, value }: SavedHead['head']): boolean {
+export function isHead({ isCollection, value }: ChunkValue): boolean {
   return isCollection === true && value.length > 0;
 }

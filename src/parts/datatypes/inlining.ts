@@ -1,0 +1,64 @@
+// Prepares the collections of imports and restores for an active-active keyspace, which keeps a
+// hash, set or sorted set in its head (elements.ts). The head alone tells whether that is possible,
+// so a command can refuse its source before it writes a key.
+
+import { assert } from '../../base/assert.ts';
+import { badBytes } from '../../base/bytes.ts';
+import { Collection } from './collection.ts';
+import type { CollectionPart } from './collection-part.ts';
+import { partsOf } from './content.ts';
+import { ELEMENT_BYTES_MAX } from './element-limit.ts';
+import {
+  type Element,
+  encodeScore,
+  isMergeableType,
+  mergeableTypeOf,
+  valueOfElements,
+} from './elements.ts';
+import { decodeValue, typeOfValue } from './envelope.ts';
+import { NO_BYTES } from './tree/node.ts';
+import { ABSENT_PAGES, type PageNumber } from './tree/pages.ts';
+
+const TOO_LARGE = `collection over the ${ELEMENT_BYTES_MAX / 1024} KiB of an active-active keyspace`;
+const EXPIRING_FIELDS = 'hash with expiring fields, which an active-active keyspace does not have';
+
+/** Whether the value of a collection (envelope.ts) should be mergeable, but is not. */
+export function needsInlining(value: Buffer): boolean {
+  const type = typeOfValue({ value, isCollection: true });
+  return type !== 'string' && isMergeableType(type) && mergeableTypeOf(value) === undefined;
+}
+
+/**
+ * Returns why an active-active keyspace cannot store a collection, or undefined if it can. A head
+ * without pages may have any size, because a merge can exceed the limit. Throws BAD_BYTES.
+ */
+export function findInliningObstacle(value: Buffer): string | undefined {
+  if (!needsInlining(value)) return undefined;
+  const { expiries, roots } = decodeValue(value).head;
+  if (expiries !== undefined) return EXPIRING_FIELDS;
+  return (roots[0]?.bytes ?? 0) > ELEMENT_BYTES_MAX ? TOO_LARGE : undefined;
+}
+
+/** Returns a value without pages. The collection must need inlining, and have no obstacle. */
+export function inlineCollection(
+  value: Buffer,
+  pages: readonly (readonly [PageNumber, Buffer])[],
+): Buffer {
+  const { head } = decodeValue(value);
+  assert(isMergeableType(head.type), 'only hashes, sets and sorted sets are inlined');
+  const byNumber = new Map(pages);
+  const read = (page: PageNumber) => {
+    const bytes = byNumber.get(page);
+    if (bytes === undefined) throw badBytes(`page ${page} of a collection is missing`);
+    return bytes;
+  };
+  const collection = new Collection(head, { ...ABSENT_PAGES, read, prefetch: () => true });
+  return valueOfElements(head.type, Array.from(partsOf(collection), toElement));
+}
+
+function toElement(part: CollectionPart): Element {
+  if (part.kind === 'field') return { name: part.field, value: part.value };
+  if (part.kind === 'member') return { name: part.member, value: encodeScore(part.score) };
+  assert(part.kind === 'element', 'the other parts belong to streams');
+  return { name: part.value, value: NO_BYTES };
+}
