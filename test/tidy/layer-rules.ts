@@ -45,6 +45,7 @@ const BELOW_PROTOCOL = [
   'src/base/',
   ...HOST_SEAM,
   ...PURE,
+  'src/dynamo/crdt/',
   'src/parts/datatypes/',
   'src/parts/storage/engine.ts',
   'src/parts/storage/engine-key.ts',
@@ -236,6 +237,11 @@ export const LAYERS: readonly Layer[] = [
     folder: 'src/dynamo/causality/',
     may: ['src/base/'],
     why: 'it is pure, and independent of its sibling folders',
+  },
+  {
+    folder: 'src/dynamo/crdt/',
+    may: ['src/base/', 'src/dynamo/causality/', 'src/parts/datatypes/'],
+    why: 'it is pure, and merges the elements of collections by their dots',
   },
   {
     folder: 'src/dynamo/ring/',

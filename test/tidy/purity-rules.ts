@@ -11,6 +11,7 @@ import { type Finding, isTestMaterial, matches, type SourceFile } from './source
 const PURE: readonly string[] = [
   'src/parts/access/',
   'src/dynamo/causality/',
+  'src/dynamo/crdt/',
   'src/log/commit/',
   'src/parts/lua/',
   'src/parts/search/',

@@ -38,6 +38,7 @@
 import { addIntegers, type ExactInteger, parseExactInteger } from '../../base/exact-integer.ts';
 import type { Effect } from '../../base/write-effect.ts';
 import { compareDots, type Dot, nodeNumberOf } from './dot.ts';
+import { decodeTable } from './entry-table-format.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import {
   compareOrigins,
@@ -273,11 +274,16 @@ export function withClosedContext(
   const { siblings } = object;
   const context = closed(
     object.context,
-    [...siblings, ...siblings.flatMap(lastIncrementIn)],
+    [...siblings, ...siblings.flatMap(lastIncrementIn), ...siblings.flatMap(versionsIn)],
     primaries,
   );
   if (context === object.context) return object;
   return { context, siblings: siblings.map((sibling) => withoutOldActors(sibling, context)) };
+}
+
+/** Returns the concurrent writes that a sibling with a table combines. Each may become its dot. */
+function versionsIn({ table, time }: Sibling): { readonly dot: Dot }[] {
+  return table === undefined ? [] : decodeTable(table, time).versions.map((dot) => ({ dot }));
 }
 
 /**
@@ -448,8 +454,8 @@ export function isContributionCounted({ last, seen, origin }: Contribution, base
 }
 
 /**
- * Whether `context` covers the write that created the sibling and every increment included in its
- * value.
+ * Whether `context` covers the write that created the sibling and every concurrent write and
+ * increment included in its value.
  */
 export function isSeen(sibling: Sibling, context: VersionVector): boolean {
   const base = baseOriginOf(sibling);
@@ -458,6 +464,7 @@ export function isSeen(sibling: Sibling, context: VersionVector): boolean {
       isContributionCounted(contribution, base),
     ) ?? [];
   const dots = [sibling.dot, ...added.map(({ actor, last }) => ({ actor, counter: last }))];
+  dots.push(...versionsIn(sibling).map(({ dot }) => dot));
   return dots.every((each) => covers(context, each));
 }
 

@@ -13,13 +13,14 @@
 // value as expired, provided that the horizon lags behind every clock that the nodes use
 // (node/expiry/expiry-horizon.ts).
 //
-// Three kinds of values are kept until their key is purged. Integers and objects with a counter may
-// be the base of increments made on another replica. Values written with the expiry of a stub are
-// transaction intents, which are read even though they have expired.
+// Some values are kept until their key is purged. Integers and objects with a counter may be the
+// base of increments made on another replica. A concurrent write may extend the life of an object
+// with a table (crdt/). Values written with the expiry of a stub are transaction intents, which are
+// read even though they have expired.
 
-import { hasCounter, parseIntegerValue } from './counter.ts';
+import { parseIntegerValue } from './counter.ts';
 import type { PlainObject } from './plain-object.ts';
-import type { Sibling, StoredObject } from './stored-object.ts';
+import { isMerged, type Sibling, type StoredObject } from './stored-object.ts';
 import { STUB_EXPIRY } from './stub.ts';
 
 const NO_VALUE = Buffer.alloc(0);
@@ -29,13 +30,13 @@ const NO_VALUE = Buffer.alloc(0);
  * never would.
  */
 export function firstStrippableMs(object: StoredObject): number {
-  if (hasCounter(object)) return Number.POSITIVE_INFINITY;
+  if (isMerged(object)) return Number.POSITIVE_INFINITY;
   return Math.min(...object.siblings.filter(isStrippable).map(({ expiresAt }) => expiresAt));
 }
 
 /** Replaces the siblings that have expired by `horizonMs` with stubs. */
 export function stripExpired(object: StoredObject, horizonMs: number): StoredObject {
-  if (hasCounter(object)) return object;
+  if (isMerged(object)) return object;
   const siblings = object.siblings.map((sibling) => {
     const isDead = isStrippable(sibling) && sibling.expiresAt <= horizonMs;
     return isDead ? { ...sibling, expiresAt: STUB_EXPIRY, value: NO_VALUE } : sibling;

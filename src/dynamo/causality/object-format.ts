@@ -2,10 +2,10 @@
 // readVersion can read both. The values come last, so that encoding copies each of them only once.
 //
 //   u8      format: 1, or 2 for an object with a counter; 3 and 4 are the same with origins
-//           or a collection
+//           or a collection; 5 is 3 with a table, and needs neither
 //   vector  the context (vector-format.ts)
 //   varint  number of siblings; then for each, ascending by dot:
-//     u8      flags: 1 tombstone, 2 expires, 32 exclusive; in formats 3 and 4 also 4 derived,
+//     u8      flags: 1 tombstone, 2 expires, 32 exclusive; from format 3 on also 4 derived,
 //             8 blind delete, 16 collection
 //     varint  actor, as the index of its entry in the context
 //     varint  the counter of that entry minus the counter of the dot, usually 0
@@ -17,6 +17,7 @@
 //   varint  length of the value, for each sibling that is not a tombstone
 //   raw     the values, in the same order
 //   counter formats 2 and 4 only: for each sibling what the nodes have added (counter-format.ts)
+//   bytes   format 5 only: the table of the only sibling (entry-table-format.ts)
 //
 // Example: an object with the single value "hi", written with counter 300 by actor (5, 1) at
 // 1,800,000,000,000 ms:
@@ -51,7 +52,13 @@ import { compareDots, type Dot } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
 import { type ObjectVersion, versionOf } from './siblings.ts';
-import type { SiblingFacts, StoredObject, UnfinishedSibling, Versioned } from './stored-object.ts';
+import {
+  hasTable,
+  type SiblingFacts,
+  type StoredObject,
+  type UnfinishedSibling,
+  type Versioned,
+} from './stored-object.ts';
 import { readVector, writeVector } from './vector-format.ts';
 import type { VersionVector } from './version-vector.ts';
 
@@ -59,6 +66,7 @@ export const FORMAT = 1;
 export const COUNTED_FORMAT = 2;
 export const ORIGIN_FORMAT = 3;
 export const COUNTED_ORIGIN_FORMAT = 4;
+export const TABLE_FORMAT = 5;
 export const TOMBSTONE = 1;
 export const EXPIRES = 2;
 export const DERIVED = 4;
@@ -79,7 +87,9 @@ export function encodeObject(object: StoredObject): Buffer {
   writeMetadata(scratch, object);
   const valuesFrom = scratch.length;
   writeCounters(scratch, object);
-  let size = scratch.length;
+  const table = object.siblings[0]?.table;
+  if (table !== undefined) scratch.varint(table.length);
+  let size = scratch.length + (table?.length ?? 0);
   for (const sibling of object.siblings) size += sibling.value.length;
   // Allocates from the buffer pool, which takes 0.07 µs versus 1 µs for separate memory
   // (allocUnsafeSlow).
@@ -91,6 +101,7 @@ export function encodeObject(object: StoredObject): Buffer {
     at += value.length;
   }
   scratch.copyTo(bytes, at, valuesFrom, scratch.length);
+  if (table !== undefined) bytes.set(table, size - table.length);
   return bytes;
 }
 
@@ -106,7 +117,10 @@ export class ObjectTemplate {
 
   constructor(context: VersionVector, sibling: SiblingFacts) {
     const version = { context, siblings: [sibling] };
-    assert(!sibling.isTombstone && !hasCounter(version), 'a template is for plain values');
+    assert(
+      !sibling.isTombstone && !hasCounter(version) && !hasTable(version),
+      'a template is for plain values',
+    );
     this.#expires = sibling.expiresAt !== 0;
     const w = new ByteWriter();
     writeVersionStart(w, version);
@@ -153,6 +167,8 @@ export function writeObject(w: ByteWriter, object: StoredObject): void {
   writeMetadata(w, object);
   for (const { value } of object.siblings) w.raw(value);
   writeCounters(w, object);
+  const table = object.siblings[0]?.table;
+  if (table !== undefined) w.bytes(table);
 }
 
 function writeCounters(w: ByteWriter, object: StoredObject): void {
@@ -172,6 +188,8 @@ export function readObject(r: ByteReader, values: 'views' | 'copies' = 'views'):
   }
   if (isCountedFormat(format)) {
     for (const sibling of siblings) sibling.counter = readCounter(r, sibling);
+  } else if (format === TABLE_FORMAT) {
+    siblings[0]!.table = values === 'views' ? r.bytes() : r.rawCopy(r.varint());
   }
   return object;
 }
@@ -196,6 +214,10 @@ function writeVersionStart(w: ByteWriter, version: ObjectVersion): void {
  * objects as possible.
  */
 function formatOf(version: ObjectVersion): number {
+  if (hasTable(version)) {
+    assert(version.siblings.length === 1 && !hasCounter(version), 'a table has the only sibling');
+    return TABLE_FORMAT;
+  }
   if (needsFlags(version)) return hasCounter(version) ? COUNTED_ORIGIN_FORMAT : ORIGIN_FORMAT;
   return hasCounter(version) ? COUNTED_FORMAT : FORMAT;
 }
@@ -237,10 +259,8 @@ export function readContext(r: ByteReader): VersionVector {
 
 function readFormat(r: ByteReader): number {
   const format = r.u8();
-  if (format < FORMAT || format > COUNTED_ORIGIN_FORMAT) {
-    throw badBytes(
-      `an object has format ${format}; expected ${FORMAT} to ${COUNTED_ORIGIN_FORMAT}`,
-    );
+  if (format < FORMAT || format > TABLE_FORMAT) {
+    throw badBytes(`an object has format ${format}; expected ${FORMAT} to ${TABLE_FORMAT}`);
   }
   return format;
 }
@@ -261,7 +281,9 @@ function readAfterFormat(r: ByteReader, format: number): Versioned<UnfinishedSib
     siblings[i] = facts;
   }
   const version = { context, siblings };
-  if (format >= ORIGIN_FORMAT && !needsFlags(version)) {
+  if (format === TABLE_FORMAT) {
+    if (count !== 1) throw badBytes(`an object with a table has ${count} siblings`);
+  } else if (format >= ORIGIN_FORMAT && !needsFlags(version)) {
     throw badBytes(`an object of format ${format} has no origin`);
   }
   return version;

@@ -86,6 +86,11 @@ export function trimmed(context: VersionVector, siblings: readonly HasDot[]): Ve
   return isShort ? context : cutContext(context, siblings);
 }
 
+/** Returns the context without its cut, so that it claims only the writes of its entries. */
+export function withoutCut(context: VersionVector): VersionVector {
+  return cutOf(context) === 0 ? context : context.slice(1);
+}
+
 function cutContext(context: VersionVector, siblings: readonly HasDot[]): VersionVector {
   const cutBefore = cutOf(context);
   const whole = withSiblingDots(context, siblings);

@@ -4,6 +4,8 @@
 // The positions in the log must ascend, because a purge watermark covers all earlier positions.
 
 import type { Dot } from './dot.ts';
+import type { EntryTable, Run } from './entry-table.ts';
+import { decodeTable, encodeTable } from './entry-table-format.ts';
 import { LOG } from './position.ts';
 import type { Counter, Sibling, StoredObject } from './stored-object.ts';
 
@@ -30,9 +32,30 @@ export function renumbered(object: StoredObject, { finalOf, hasTimes }: Renumber
   });
   const siblingOf = (sibling: Sibling): Sibling => {
     const moved = { ...sibling, dot: dotOf(sibling.dot), time: timeOf(sibling.time) };
+    if (sibling.table !== undefined) {
+      const table = renumberedTable(decodeTable(sibling.table, sibling.time), finalOf);
+      return { ...moved, table: encodeTable(table, moved.time) };
+    }
     return sibling.counter === undefined
       ? moved
       : { ...moved, counter: counterOf(sibling.counter) };
   };
   return { context: object.context.map(dotOf), siblings: object.siblings.map(siblingOf) };
+}
+
+/** The items keep their order, because final positions are in the order of provisional positions. */
+function renumberedTable(table: EntryTable, finalOf: Renumbering['finalOf']): EntryTable {
+  const move = <Item extends Dot>(item: Item): Item =>
+    item.actor === LOG ? { ...item, counter: finalOf(item.counter) } : item;
+  const runOf = ({ actor }: Dot, run: Run): Run =>
+    actor === LOG ? { ...run, from: finalOf(run.from) } : run;
+  return {
+    versions: table.versions.map(move),
+    entries: table.entries.map((entry) => {
+      return { ...move(entry), run: entry.run && runOf(entry, entry.run) };
+    }),
+    resets: table.resets.map((reset) => {
+      return { ...move(reset), seen: move(reset.seen), run: runOf(reset.seen, reset.run) };
+    }),
+  };
 }

@@ -41,6 +41,11 @@ export type Decision =
 export type ReadCoverage = 'all' | 'all-but-sloppy' | 'some';
 
 const NO_VALUE = Buffer.alloc(0);
+/** A string is one element without a name. An effect can describe only an integer's increment. */
+const INCREMENT: ElementChanges = {
+  isCleared: false,
+  elements: [{ kind: 'incremented', name: NO_VALUE }],
+};
 
 /**
  * Whether the outcome depends on the old value, so that the coordinator must do a quorum read
@@ -163,12 +168,15 @@ export function decide(
   const { change } = request;
   if (change.kind === 'put') {
     const expiresAt = putExpiry(change.expiresAt, previous, defaultExpiry(keyspace, nowMs));
-    return { kind: 'write', seen, isTombstone: false, value: change.value, expiresAt, previous };
+    const { changes, value } = change;
+    return { kind: 'write', seen, isTombstone: false, value, expiresAt, previous, changes };
   }
   if (change.kind === 'edit') return decideEdit(keyspace, change, seen, previous, nowMs);
   if (previous === undefined) return { kind: 'condition-failed', previous };
   if (change.kind === 'delete') {
-    return { kind: 'write', seen, isTombstone: true, value: NO_VALUE, expiresAt: 0, previous };
+    const { changes } = change;
+    const value = NO_VALUE;
+    return { kind: 'write', seen, isTombstone: true, value, expiresAt: 0, previous, changes };
   }
   const { expiresAt } = change;
   const { value } = previous;
@@ -202,7 +210,8 @@ function decideEdit(
   const expiresAt = putExpiry(next.expiresAt ?? 'keep', previous, defaultExpiry(keyspace, nowMs));
   const value = next.make();
   const { effect } = next;
-  return { kind: 'write', seen, isTombstone: false, value, expiresAt, previous, effect };
+  const changes = keyspace.isActiveActive && change.name === 'add-float' ? INCREMENT : undefined;
+  return { kind: 'write', seen, isTombstone: false, value, expiresAt, previous, effect, changes };
 }
 
 /**

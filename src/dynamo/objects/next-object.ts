@@ -12,6 +12,7 @@ import { liveSiblings, writeSibling } from '../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../causality/stored-object.ts';
 import { type SuccessorOptions, successorOf, type WriteOrder } from '../causality/successor.ts';
 import { covers, EMPTY_VECTOR } from '../causality/version-vector.ts';
+import { writeActive } from '../crdt/active-write.ts';
 import { applyConflictRule, type Keyspace } from '../protocol/keyspace.ts';
 import { checkObjectGrowth, type Decision, type ObjectSize } from './change.ts';
 
@@ -80,6 +81,11 @@ export function nextObject(
   const time = afterTime === undefined ? ownTime : Math.max(ownTime, afterTime + 1);
   const isCollection =
     effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
+  if (keyspace.isActiveActive) {
+    const { changes } = decision;
+    const active = { changes, effect, expiresAt, isCollection, isTombstone, value };
+    return { dot, object: writeActive(known, active, { dot, time, nowMs }) };
+  }
   const write = {
     dot,
     time,

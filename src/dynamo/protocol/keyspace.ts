@@ -5,8 +5,9 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { mergeLinearizable } from '../causality/linearizable-merge.ts';
-import { keepLatest, mergeObjects } from '../causality/siblings.ts';
+import { keepLatest } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
+import { mergeStored } from '../crdt/active-merge.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { type ConsistencyLevel, majority } from './consistency-level.ts';
 import type { SizeLimit } from './size-limit.ts';
@@ -279,7 +280,7 @@ export function applyConflictRule({ conflictRule }: Keyspace, object: StoredObje
 
 /** Merges two copies of a key, and applies the conflict rule of the keyspace. */
 export function mergeCopies(keyspace: Keyspace, a: StoredObject, b: StoredObject): StoredObject {
-  const merged = keyspace.isLinearizable ? mergeLinearizable(a, b) : mergeObjects(a, b);
+  const merged = keyspace.isLinearizable ? mergeLinearizable(a, b) : mergeStored(a, b);
   return applyConflictRule(keyspace, merged);
 }
 

@@ -15,9 +15,10 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { isPagedString } from '../../../parts/datatypes/envelope.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
-import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import { mergeStored } from '../../crdt/active-merge.ts';
 import { DISK_SLOW_MS } from '../../local-data/key-loads.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { areLocal, listNeighbours } from '../../protocol/cluster-view.ts';
@@ -162,7 +163,7 @@ export class QuorumReader {
         task.quorum.addFailure(member);
         return this.#finish(collector);
       }
-      object = mergeObjects(object, fetched);
+      object = mergeStored(object, fetched);
     }
     return this.#buildResult(collector, applyConflictRule(task.keyspace, object));
   }

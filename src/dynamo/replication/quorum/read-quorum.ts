@@ -7,6 +7,7 @@
 import { isBehind, mergeObjects, type ObjectVersion, subsumes } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
+import { mergeStored } from '../../crdt/active-merge.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   type Clause,
@@ -151,7 +152,7 @@ export class ReadQuorum {
     for (let i = 0; i < this.#responseCount; i++) {
       const version = this.#versionAt(i);
       if (version.siblings.length > 0 || version === EMPTY_VERSION) continue;
-      object = mergeObjects(object, { ...version, siblings: [] });
+      object = mergeStored(object, { ...version, siblings: [] });
     }
     return object;
   }

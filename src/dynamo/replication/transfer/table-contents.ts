@@ -9,7 +9,8 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { mergeLinearizable } from '../../causality/linearizable-merge.ts';
 import { decodeObject, encodeObject, readVersion } from '../../causality/object-format.ts';
 import { isReplacedBy, PlainObject } from '../../causality/plain-object.ts';
-import { deadFrom, mergeObjects } from '../../causality/siblings.ts';
+import { deadFrom } from '../../causality/siblings.ts';
+import { mergeStored } from '../../crdt/active-merge.ts';
 import {
   marksOfKey,
   marksOfObject,
@@ -34,7 +35,7 @@ export interface SendRules {
  */
 export function mergeWithAbsent({ isLinearizable, watermarks }: SendRules) {
   const bySlot = new Map(watermarks.map(({ slot, watermark }) => [slot as number, watermark]));
-  const merge = isLinearizable ? mergeLinearizable : mergeObjects;
+  const merge = isLinearizable ? mergeLinearizable : mergeStored;
   const absent = new PlainObject();
   const plain = new PlainObject();
   let lastSlot = -1;

@@ -1,0 +1,210 @@
+// Builds the object that a write leaves in an active-active keyspace, with or without the log. The
+// command has already computed the new value, which is stored as it is. This file updates the table
+// (causality/entry-table.ts) so that the same value can be derived from it.
+//
+//   write                     removes                          raises
+//   SET, RENAME, a lock       all entries                      the floor
+//   DEL                       all entries                      the time of the delete
+//   an element                the entries of its name
+//   an increment              its actor's earlier total
+//   an expiry change          nothing
+//
+// Each write also replaces the versions, and removes the entries of hidden types. A write that finds
+// the key expired first deletes it, as of the time of the expiry.
+
+import { assert } from '../../base/assert.ts';
+import { toByteString } from '../../base/byte-strings.ts';
+import { hasExpired } from '../../base/expiry.ts';
+import type { Effect, ElementChange, ElementChanges } from '../../base/write-effect.ts';
+import { elementCountOf, elementOf, elementsOf } from '../../parts/datatypes/elements.ts';
+import type { Dot } from '../causality/dot.ts';
+import type { Content, EntryTable, EntryType, Item, Version } from '../causality/entry-table.ts';
+import { encodeTable } from '../causality/entry-table-format.ts';
+import type { HybridTime } from '../causality/hybrid-clock.ts';
+import { fromMillis } from '../causality/hybrid-clock.ts';
+import { LOG } from '../causality/position.ts';
+import { withoutCut } from '../causality/pruning.ts';
+import { latestOf, writeSibling } from '../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../causality/stored-object.ts';
+import { covers, withDot } from '../causality/version-vector.ts';
+import {
+  contentOf,
+  type Expiry,
+  expiryOf,
+  type Floors,
+  floorsOf,
+  typeOfContent,
+} from './shown-value.ts';
+import { entriesOf, entryTypeOf, tableOf } from './sibling-tables.ts';
+import { TableEditor } from './table-editor.ts';
+
+const NO_ITEMS: EntryTable = { versions: [], entries: [], resets: [] };
+
+export interface ActiveWrite
+  extends Pick<Sibling, 'expiresAt' | 'isCollection' | 'isTombstone' | 'value'> {
+  readonly effect?: Effect | undefined;
+  /** Without these and without an effect, the write replaces or deletes the whole value. */
+  readonly changes?: ElementChanges | undefined;
+}
+
+export interface WriteMoment {
+  readonly dot: Dot;
+  /** The write gets a later time if the object has one. */
+  readonly time: HybridTime;
+  /** The cluster time at which the write was decided. */
+  readonly nowMs: number;
+}
+
+/** What a write finds. A key that has expired has the content `nothing`. */
+interface Found extends Floors {
+  readonly content: Content;
+  readonly expiry: Expiry;
+  readonly value: Buffer | undefined;
+}
+
+/** Whether only the log may delete this value or change its expiry. Throws BAD_BYTES. */
+export function needsLog(sibling: Sibling): boolean {
+  if (sibling.isTombstone || entryTypeOf(sibling) !== 'string') return false;
+  if (sibling.isCollection) return true;
+  if (sibling.table === undefined) return sibling.dot.actor === LOG;
+  return contentOf(tableOf(sibling).entries) === 'logged';
+}
+
+/**
+ * Gives a loaded hash, set or sorted set the table that it implies. Otherwise it could become a stub
+ * (causality/expired-values.ts), although a concurrent write extends its life.
+ */
+export function withTable(sibling: Sibling): Sibling {
+  if (sibling.table !== undefined || entryTypeOf(sibling) === 'string') return sibling;
+  return { ...sibling, table: encodeTable(tableOf(sibling), sibling.time) };
+}
+
+/** Returns the successor of `known`. Throws BAD_BYTES. */
+export function writeActive(
+  known: StoredObject,
+  write: ActiveWrite,
+  moment: WriteMoment,
+): StoredObject {
+  const { dot, nowMs } = moment;
+  assert(!covers(known.context, dot), 'the dot of a write is fresh');
+  const before = latestOf(known);
+  const time = Math.max(moment.time, (before?.time ?? 0) + 1);
+  const item = { actor: dot.actor, counter: dot.counter, time };
+  const table = before === undefined ? NO_ITEMS : tableOf(before);
+  const found = findState(table, before, { nowMs, time });
+  const editor = new TableEditor(table, item);
+  const state = edit(editor, write, found);
+  const { entries, resets } = editor.finish({ wasDead: found.content === 'nothing' });
+  const { expiresAt, isCollection, isTombstone, value } = write;
+  const sibling = { dot, time, expiresAt, isTombstone, value, isCollection };
+  if (state.floor === item && resets.length === 0 && entries[0]?.type === 'string') {
+    return writeSibling(known, known.context, sibling);
+  }
+  const version = versionOf(item, contentOf(entries), state);
+  const encoded = encodeTable({ versions: [version], entries, resets }, time);
+  const siblings = [{ dot, time, expiresAt, isTombstone, value, isCollection, table: encoded }];
+  return { context: withDot(withoutCut(known.context), dot), siblings };
+}
+
+function versionOf({ actor, counter, time }: Item, content: Content, state: KeyState): Version {
+  const { deleteTime, expiresAt, expiryTime, floor } = state;
+  return { actor, counter, time, content, floor, deleteTime, expiryTime, expiresAt };
+}
+
+function findState(
+  table: EntryTable,
+  sibling: Sibling | undefined,
+  { nowMs, time }: Omit<WriteMoment, 'dot'>,
+): Found {
+  const { deleteTime, floor } = floorsOf(table.versions);
+  const content = contentOf(table.entries);
+  const expiry = expiryOf(table, content);
+  const isExpired = content !== 'nothing' && hasExpired(expiry.expiresAt, nowMs);
+  if (content !== 'nothing' && !isExpired) {
+    return { floor, deleteTime, content, expiry, value: sibling?.value };
+  }
+  const endTime = isExpired ? Math.min(fromMillis(expiry.expiresAt), time) : 0;
+  // A new value has no expiry. That overrules the old setting, which concurrent writes carry on,
+  // but no later setting, such as that of a node which begins the same counter.
+  const afterSetting = expiry.expiryTime === 0 ? 0 : expiry.expiryTime + 1;
+  return {
+    floor,
+    deleteTime: Math.max(deleteTime, endTime),
+    content: 'nothing',
+    expiry: { expiryTime: Math.max(deleteTime, afterSetting), expiresAt: 0 },
+    value: undefined,
+  };
+}
+
+type KeyState = Floors & Expiry;
+
+/** Applies the write to the entries, and returns the rest of the new state. */
+function edit(editor: TableEditor, write: ActiveWrite, found: Found): KeyState {
+  const { changes, expiresAt } = write;
+  const { item } = editor;
+  const { deleteTime, expiry, floor } = found;
+  if (write.isTombstone) {
+    editor.removeAll();
+    const isDelete = changes === undefined || changes.isCleared;
+    const expiryTime = expiry.expiryTime;
+    return { floor, deleteTime: isDelete ? item.time : deleteTime, expiryTime, expiresAt: 0 };
+  }
+  const type = entryTypeOf(write);
+  const isSetting =
+    write.effect === 'expire' || changes?.setsExpiry || expiresAt !== expiry.expiresAt;
+  const expiryTime = isSetting ? item.time : expiry.expiryTime;
+  if (editInPlace(editor, { write, type, found })) {
+    return { floor, deleteTime, expiryTime, expiresAt };
+  }
+  editor.replaceAll(entriesOf(write, item));
+  // A transaction that deletes a collection and fills it again must spare a lock, as a DEL does.
+  return changes?.isCleared && type !== 'string'
+    ? { floor, deleteTime: item.time, expiryTime: item.time, expiresAt }
+    : { floor: item, deleteTime: 0, expiryTime: item.time, expiresAt };
+}
+
+interface Edit {
+  readonly write: ActiveWrite;
+  readonly type: EntryType;
+  readonly found: Found;
+}
+
+/** Returns false, and changes nothing, if the write replaces the whole value instead. */
+function editInPlace(editor: TableEditor, { found, type, write }: Edit): boolean {
+  const { changes, effect = 'replace', isCollection, value } = write;
+  const isNew = found.content === 'nothing';
+  if (changes?.isCleared || (!isNew && typeOfContent(found.content) !== type)) return false;
+  const isExpiryChange = effect === 'expire' && !isNew;
+  const isIncrement = effect !== 'expire' && (effect !== 'replace' || changes !== undefined);
+  const isEdit = type === 'string' ? isIncrement && !isCollection : changes !== undefined;
+  if (!isExpiryChange && !isEdit) return false;
+  if (isNew) editor.removeAll();
+  else editor.removeOtherTypes(type);
+  if (type !== 'string') {
+    if (changes !== undefined) editElements(editor, changes, { found, type, write });
+  } else if (isExpiryChange) editor.renewLoggedValue();
+  else return editor.increment({ type, name: '', before: () => found.value, after: value });
+  return true;
+}
+
+function editElements(editor: TableEditor, changes: ElementChanges, edit: Edit): void {
+  const { found, type, write } = edit;
+  const kinds = new Map<string, ElementChange>();
+  for (const change of changes.elements) {
+    const name = toByteString(change.name);
+    const isOverwritten = change.kind === 'incremented' && kinds.get(name)?.kind !== change.kind;
+    kinds.set(name, isOverwritten && kinds.has(name) ? { ...change, kind: 'written' } : change);
+  }
+  for (const [name, change] of kinds) {
+    const after = change.kind === 'incremented' ? elementOf(write.value, change.name) : undefined;
+    const before = () => found.value && elementOf(found.value, change.name);
+    if (change.kind === 'removed') editor.remove(name);
+    else if (after === undefined || !editor.increment({ type, name, before, after })) {
+      editor.write(type, name);
+    }
+  }
+  const count = elementCountOf(write.value);
+  if (editor.countNames() === count) return;
+  editor.keepNames(new Set(elementsOf(write.value).map(({ name }) => toByteString(name))));
+  assert(editor.countNames() === count, 'a command reports each element that it writes');
+}
