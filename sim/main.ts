@@ -22,6 +22,7 @@
 //   npm run sim -- --routine --events join,pause
 //   npm run sim -- --data-centers       links flap, and data centers are away or lost for good
 //   npm run sim -- --data-centers --layout 2+2+1 --events cut,loss
+//   npm run sim -- --active-active      each data center writes under all faults; with --moves too
 //   npm run sim -- --raft               random schedules of the Raft model, on one core
 //   npm run sim -- --mutants            puts each known bug into the code; a test must notice it.
 //                                       If none does, it looks for a seed that shows the bug
@@ -66,6 +67,7 @@ interface Options {
   readonly slow?: boolean;
   readonly routine?: boolean;
   readonly dataCenters?: boolean;
+  readonly activeActive?: boolean;
   readonly layout?: string;
   readonly events?: string;
   readonly log?: boolean;
@@ -111,9 +113,10 @@ const program = new Command('sim')
   )
   .option('--routine', 'no faults, but restarts, joins and the like, which no client may notice')
   .option('--data-centers', 'links flap, and data centers are away or lost for good')
-  .option('--layout <copies>', 'with --data-centers: such as 2+2+1, or 2/3+1 for 2 on 3 nodes')
+  .option('--active-active', 'check that concurrent writes of data centers merge as documented')
+  .option('--layout <copies>', 'with data centers: such as 2+2+1, or 2/3+1 for 2 on 3 nodes')
   .option('--events <names>', 'with --routine or --data-centers: these events, separated by commas')
-  .option('--log', 'with --routine or --data-centers: print the log lines of the nodes')
+  .option('--log', 'with --routine, --data-centers or --active-active: print the log lines')
   .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
@@ -152,6 +155,9 @@ const order: WorkerRequest = {
   isTrees: options.trees,
   isSpread: options.spread,
   isReadingReplicas: options.replicaReads,
+  activeActive: options.activeActive
+    ? { layout: options.layout, printsLog: options.log }
+    : undefined,
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.raft) runRaftModel();
@@ -230,6 +236,8 @@ function print(report: Report): void {
     backups && '--backups',
     options.load && '--load',
     trees && '--trees',
+    options.activeActive && '--active-active',
+    options.layout && `--layout ${options.layout}`,
     options.spread && '--spread',
     options.replicaReads && '--replica-reads',
     options.leases && '--leases',

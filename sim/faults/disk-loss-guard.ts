@@ -78,6 +78,11 @@ export interface GuardDependencies {
   readonly cluster: SimCluster;
   readonly history: History;
   readonly inspector: DiskInspector;
+  /**
+   * Whether one disk acknowledges writes that are not in the history. A disk may then be replaced
+   * only when all of its data is elsewhere.
+   */
+  readonly hasSingleCopies?: boolean;
 }
 
 export class DiskLossGuard {
@@ -85,6 +90,7 @@ export class DiskLossGuard {
   readonly #cluster: SimCluster;
   readonly #history: History;
   readonly #inspector: DiskInspector;
+  readonly #hasSingleCopies: boolean;
   /** Names of nodes that were corrupt or rebuilding and have not been seen healthy since. */
   readonly #incomplete = new Set<string>();
   /**
@@ -96,11 +102,12 @@ export class DiskLossGuard {
   readonly #restored = new Set<string>();
   #lastCheck: Promise<unknown> = Promise.resolve();
 
-  constructor({ world, cluster, history, inspector }: GuardDependencies) {
+  constructor({ world, cluster, history, inspector, hasSingleCopies = false }: GuardDependencies) {
     this.#world = world;
     this.#cluster = cluster;
     this.#history = history;
     this.#inspector = inspector;
+    this.#hasSingleCopies = hasSingleCopies;
     history.forgetful = () => this.#forgetfulById();
   }
 
@@ -151,9 +158,10 @@ export class DiskLossGuard {
     const images = await this.#inspector.inspectAll();
     // The last batch may hold an entry whose write is acknowledged, but in none of the objects.
     if (fate === 'rotten-log' && images.get(name)?.logged.size !== 0) return false;
-    const isRedundant = isReplaced
-      ? this.#hasCopiesOfAcknowledged(images, name, copiesMin, isCalm)
-      : this.#hasCopiesOfAll(images, name, copiesMin);
+    const isRedundant =
+      isReplaced && !this.#hasSingleCopies
+        ? this.#hasCopiesOfAcknowledged(images, name, copiesMin, isCalm)
+        : this.#hasCopiesOfAll(images, name, copiesMin);
     if (!isRedundant || !this.#canDecideWithout(images, name) || isFinished()) return false;
     if (returnsTo !== undefined && !this.#haveAllSeenLater(images, name, returnsTo)) return false;
     this.#incomplete.add(name);

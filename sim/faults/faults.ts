@@ -16,7 +16,7 @@ import type { SimRandom } from '../world/sim-random.ts';
 import { isLogSegment, isStillThere, mayPreventStartup, pickBitToFlip } from './bit-rot.ts';
 import type { DiskLoss, DiskLossGuard } from './disk-loss-guard.ts';
 import type { FaultProfile } from './fault-profile.ts';
-import { Moves } from './moves.ts';
+import { type MoveDependencies, Moves } from './moves.ts';
 import { slowDownProcessors } from './slow-processors.ts';
 
 /** Number of times that each fault occurred. */
@@ -33,7 +33,7 @@ export interface FaultCounts {
   disksRotten: number;
 }
 
-export interface FaultDependencies {
+export interface FaultDependencies extends Pick<MoveDependencies, 'minimumLayout'> {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly lossGuard: DiskLossGuard;

@@ -53,6 +53,8 @@ export interface MoveDependencies {
   readonly lossGuard: DiskLossGuard;
   /** Data center of each of the first nodes; undefined if there is only one. */
   readonly dataCenters: readonly string[] | undefined;
+  /** The data center of each member that the copies need; `MINIMUM_LAYOUT` by default. */
+  readonly minimumLayout?: readonly string[];
   /** Restarts a stopped node after a delay. */
   readonly startLater: (name: string) => void;
 }
@@ -66,7 +68,7 @@ const RETRY_MS = 500;
  * Controller.change() takes.
  */
 const DECIDE_MS_MAX = 15_000;
-/** A cluster grows to this size, or by one member if it has begun with more. */
+/** A cluster grows to this size, or by one member if it has begun with more or needs that many. */
 const MEMBERS_MAX = 6;
 /** Maximum time for the remaining migrations to finish after the faults have ended. */
 const SETTLE_MS_MAX = 240_000;
@@ -102,6 +104,7 @@ export class Moves {
   readonly #dependencies: MoveDependencies;
   readonly #random: SimRandom;
   readonly #outageRandom: SimRandom;
+  readonly #minimumLayout: readonly string[];
   readonly #membersMax: number;
   /** Maps the name of every past or current member to its data center. */
   readonly #dataCenterByName: Map<string, string | undefined>;
@@ -119,7 +122,9 @@ export class Moves {
     this.#outageRandom = this.#random.fork('outages');
     const { cluster, dataCenters } = parts;
     const size = cluster.names.length;
-    this.#membersMax = size > MEMBERS_MAX ? size + 1 : MEMBERS_MAX;
+    this.#minimumLayout = parts.minimumLayout ?? MINIMUM_LAYOUT;
+    const isLarge = size > MEMBERS_MAX || this.#minimumLayout.length === MEMBERS_MAX;
+    this.#membersMax = isLarge ? size + 1 : MEMBERS_MAX;
     this.keyspaces = new KeyspaceChurn({
       ...{ ...parts, counts: this.counts },
       request: (send) => this.#requestFromAnyNode(send),
@@ -218,11 +223,11 @@ export class Moves {
     const staying = cluster.names.filter(
       (name) => stays(topology, name) && !without.includes(name),
     );
-    if (dataCenters === undefined) return staying.length >= MINIMUM_LAYOUT.length;
+    if (dataCenters === undefined) return staying.length >= this.#minimumLayout.length;
     const places = staying.map((each) => this.#dataCenterByName.get(each));
-    return ['east', 'west'].every((dataCenter) => {
+    return this.#minimumLayout.every((dataCenter) => {
       const countIn = (list: readonly unknown[]) => list.filter((at) => at === dataCenter).length;
-      return countIn(places) >= countIn(MINIMUM_LAYOUT);
+      return countIn(places) >= countIn(this.#minimumLayout);
     });
   }
 
@@ -232,7 +237,7 @@ export class Moves {
     const isBack = this.#gone.length > 0 && this.#random.chance(0.5);
     const name = isBack ? (this.#gone.shift() as string) : this.#newName();
     const dataCenter =
-      this.#dataCenterByName.get(name) ?? (dataCenters && this.#random.pick(MINIMUM_LAYOUT));
+      this.#dataCenterByName.get(name) ?? (dataCenters && this.#random.pick(this.#minimumLayout));
     this.#begin(name, async () => {
       await this.#add(name, { dataCenter });
       this.counts.joined += 1;

@@ -3,6 +3,7 @@
 // before the product is loaded, so this file must not import the product statically.
 
 import { takeInternalErrors } from '../../test/support/internal-errors/internal-errors.ts';
+import type { ActiveActiveChoices } from '../active-active/active-active-run.ts';
 import type { DataCenterChoices } from '../data-centers/plan.ts';
 import { loadWithMutant } from '../mutants/mutant-loader.ts';
 import { mutantNamed } from '../mutants/mutants.ts';
@@ -33,6 +34,8 @@ export interface WorkerRequest {
   readonly routine?: RoutineChoices;
   /** Selects the runs of data-centers/data-center-run.ts. */
   readonly dataCenters?: DataCenterChoices;
+  /** Selects the runs of active-active/active-active-run.ts. */
+  readonly activeActive?: ActiveActiveChoices | undefined;
   /** Overrides the time for which a Redis run or a tree run injects faults. */
   readonly faultsMs?: number | undefined;
   /** See SerialRunOptions. */
@@ -55,6 +58,11 @@ async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findin
   if (dataCenters !== undefined) {
     const { runDataCenters } = await import('../data-centers/data-center-run.ts');
     return (seed) => runDataCenters(seed, dataCenters);
+  }
+  if (workerRequest.activeActive !== undefined) {
+    const { runActiveActive } = await import('../active-active/active-active-run.ts');
+    const faultProfile = workerRequest.scenario?.faultProfile;
+    return (seed) => runActiveActive(seed, { ...workerRequest.activeActive, faultProfile });
   }
   if (workerRequest.isRedis) {
     const { runRedis } = await import('./redis-run.ts');
