@@ -7,6 +7,9 @@ import { badOption } from '../errors.ts';
 /** The files that a node without data needs for itself, its peers and a dozen clients. */
 const OPEN_FILES_MIN = 128;
 
+/** With a lower limit, data files get no second descriptor for direct reads (direct-reads.ts). */
+export const DIRECT_READS_LIMIT_MIN = 4096;
+
 export const RAISE_LIMIT_FIX =
   'Raise the limit of open files to 65536: with LimitNOFILE in a systemd unit, --ulimit nofile ' +
   'in Docker, or ulimit -n in a shell.';

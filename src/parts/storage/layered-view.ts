@@ -137,7 +137,7 @@ export class LayeredView implements Reader {
     for (const memtable of this.#inMemory) {
       if (memtable.peek(span, unusedSpan, hash) !== undefined) return false;
     }
-    const key = Buffer.from(temporaryTableKeyOf(span));
+    const key = temporaryTableKeyOf(span);
     const lookup = { key, hash: hashOfTableKey(key), after: this.#drops.sequenceAt(span) };
     const isLoading = tables.load(lookup, () => {
       tables.unpin();

@@ -20,6 +20,7 @@ import {
   renewIdentity,
   type StoredIdentity,
 } from './files/identity-file.ts';
+import type { OpenFilesMax } from './files/open-files.ts';
 import { LIMIT_NAME, SETTINGS_NAME } from './files/settings-file.ts';
 import { temporaryNameOf } from './files/whole-file.ts';
 import { type FlushedLog, Flusher, type FlusherDependencies } from './flusher.ts';
@@ -109,7 +110,7 @@ export interface EngineOptions {
   /** Size of the block cache; derived from `memoryBytes` by default. */
   readonly blockCacheBytes?: number;
   /** Maximum number of tables and value files that are open for reads. Defaults to 512. */
-  readonly openFilesMax?: number;
+  readonly openFilesMax?: OpenFilesMax;
   /** Approximate size of the tables that compaction writes. Defaults to 64 MiB. */
   readonly tableBytesTarget?: number;
   /**

@@ -230,6 +230,7 @@ export class NodeProcess implements LinkedNode {
       heapBytes,
       jobThreadBytes: JOB_THREAD_BYTES,
       ballastBytes: BALLAST_BYTES,
+      openFilesMax: () => this.#openFiles.dataFilesMax,
     };
     await checkMergeFunctions(this.#host.guests, mergesOf(topology));
     const access = await openAccessControl(this.#config, {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { silentLog } from '../../base/host/node-log.ts';
 import { JOB_OPEN_FILES_MAX, OPEN_FILES_MAX } from '../../parts/storage/files/open-files.ts';
-import { computeConnectionLimit, OpenFiles } from './open-files.ts';
+import { computeConnectionLimit, computeDataFileLimit, OpenFiles } from './open-files.ts';
 
 async function startOpenFiles(t: TestContext, limit: number) {
   const dataDirectory = await mkdtemp(join(tmpdir(), 'kvorum-open-files-'));
@@ -32,11 +32,31 @@ async function startOpenFiles(t: TestContext, limit: number) {
 test('connections leave files for the data, the peers and the process', () => {
   for (const limit of [1_024, 4_096, 65_536, 1_048_576]) {
     for (const dataFiles of [0, 10, limit / 2]) {
-      const left = limit - computeConnectionLimit({ limit, dataFiles, members: 50 });
-      const open = Math.min(dataFiles, OPEN_FILES_MAX + 8 * JOB_OPEN_FILES_MAX);
+      const left =
+        limit - computeConnectionLimit({ limit, limitMax: limit, dataFiles, members: 50 });
+      const read = Math.min(dataFiles, computeDataFileLimit(limit));
+      const open =
+        (limit < 4_096 ? 1 : 2) * read + Math.min(dataFiles - read, 8 * JOB_OPEN_FILES_MAX);
       ok(left > open + 4 * 50 + 64 && left < open + 1_200, `${limit}: ${left}`);
     }
   }
+});
+
+test('data files follow the limit, and leave most of a low limit to connections', async (t) => {
+  const limits = [128, 1_024, 4_096, 16_000, 65_536];
+  deepEqual(limits.map(computeDataFileLimit), [OPEN_FILES_MAX, 512, 512, 2_000, 24_576]);
+  const leftOf = (limit: number) => {
+    return computeConnectionLimit({ limit, limitMax: limit, dataFiles: 1e6, members: 50 });
+  };
+  ok(leftOf(16_000) > 10_000 && leftOf(65_536) > 15_000);
+  const { files, machine } = await startOpenFiles(t, 1_024);
+  const maximums = [];
+  for (const limit of [1_024, 65_536, 1_024]) {
+    machine.limit = limit;
+    await files.measure();
+    maximums.push(files.dataFilesMax);
+  }
+  deepEqual(maximums, [512, 24_576, 24_576]);
 });
 
 test('the recommended limit, or none, leaves the default of maxclients', async (t) => {

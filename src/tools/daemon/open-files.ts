@@ -1,20 +1,28 @@
 // Keeps the connections of a node within its limit of open files. The process, the data directory
 // and the peers come first, and the rest is the capacity of the connection budget. The capacity
-// follows the limit and the data while the node runs.
+// follows the limit and the data while the node runs, and so does the number of data files that the
+// engine may keep open.
 
 import { readdir } from 'node:fs/promises';
 import { messageOf } from '../../base/errors.ts';
 import { errnoOf } from '../../base/host/disk/node-disk-file.ts';
 import type { Clock, Log, Timer } from '../../base/host/host.ts';
 import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
-import { RAISE_LIMIT_FIX, readOpenFileLimit } from '../../base/host/open-file-limit.ts';
+import {
+  DIRECT_READS_LIMIT_MIN,
+  RAISE_LIMIT_FIX,
+  readOpenFileLimit,
+} from '../../base/host/open-file-limit.ts';
 import { OPEN_FILES_MAX } from '../../parts/storage/open-engine.ts';
 import { DEFAULT_RESP_LIMITS } from '../../redis/sessions/limits.ts';
 
 /** Node.js, the listeners and the log take about 30 files, and up to six threads take 4 each. */
 const PROCESS_FILES = 64;
-/** The most files that the engine keeps open: its limit for reads, plus its log and its jobs. */
-const STORAGE_FILES_MAX = OPEN_FILES_MAX + 128;
+/** The files that the engine has open for its log and its jobs, apart from those for reads. */
+const WRITTEN_FILES_MAX = 128;
+/** Data files may take this share of the limit, or all but the files of a full connection budget. */
+const DATA_SHARE = 1 / 4;
+const FULL_BUDGET_FILES = 16_384;
 /** Two channels in each direction, and one connection that is being replaced or probed. */
 const FILES_PER_MEMBER = 5;
 /** The reserve grows in steps, so that `maxclients` does not change with every table. */
@@ -30,15 +38,29 @@ const RECENT_MS = 60_000;
 
 export interface FileUse {
   readonly limit: number;
+  /** The highest limit that the process has had. The engine's files do not follow a lower limit. */
+  readonly limitMax: number;
   /** The entries of the data directory, which the storage engine may keep open. */
   readonly dataFiles: number;
   readonly members: number;
 }
 
+function countDescriptorsPerFile(limit: number): number {
+  return limit >= DIRECT_READS_LIMIT_MIN ? 2 : 1;
+}
+
+/** Returns the number of tables and value files that the engine may keep open for reads. */
+export function computeDataFileLimit(limit: number): number {
+  const descriptors = Math.max(limit * DATA_SHARE, limit - FULL_BUDGET_FILES);
+  return Math.max(OPEN_FILES_MAX, Math.floor(descriptors / countDescriptorsPerFile(limit)));
+}
+
 /** Returns the number of files that are left for connections. */
-export function computeConnectionLimit({ limit, dataFiles, members }: FileUse): number {
+export function computeConnectionLimit({ limit, limitMax, dataFiles, members }: FileUse): number {
   const step = Math.min(Math.max(Math.floor(limit * STEP.shareOfLimit), STEP.min), STEP.max);
-  const stored = Math.min(dataFiles, STORAGE_FILES_MAX);
+  const read = Math.min(dataFiles, computeDataFileLimit(limitMax));
+  const written = Math.min(dataFiles - read, WRITTEN_FILES_MAX);
+  const stored = read * countDescriptorsPerFile(limitMax) + written;
   const steps = Math.ceil((stored + members * FILES_PER_MEMBER) / step) + SPARE_STEPS;
   const left = limit - PROCESS_FILES - steps * step;
   return Math.min(Math.max(left, CAPACITY_MIN), Number.MAX_SAFE_INTEGER);
@@ -57,6 +79,7 @@ export class OpenFiles {
   readonly #options: OpenFilesOptions;
   /** The limit of open files; Infinity if there is none. */
   openFilesMax = Number.POSITIVE_INFINITY;
+  #limitMax = 0;
   #dataFiles = 0;
   #ticks = 0;
   #refusals = { count: 0, atMs: Number.NEGATIVE_INFINITY };
@@ -71,6 +94,11 @@ export class OpenFiles {
   /** The value of `maxclients` for this process. */
   get clientsMax(): number {
     return this.budget.redisClientsMax;
+  }
+
+  /** The engine's `openFilesMax`. */
+  get dataFilesMax(): number {
+    return computeDataFileLimit(this.#limitMax);
   }
 
   /** Whether a limit of connections has turned clients away in the last minute. */
@@ -93,6 +121,7 @@ export class OpenFiles {
   async measure(): Promise<void> {
     const { countMembers, dataDirectory, log, readLimit = readOpenFileLimit } = this.#options;
     this.openFilesMax = readLimit();
+    this.#limitMax = Math.max(this.#limitMax, this.openFilesMax);
     try {
       this.#dataFiles = (await readdir(dataDirectory)).length;
     } catch (error) {
@@ -100,7 +129,12 @@ export class OpenFiles {
       if (errnoOf(error) !== 'ENOENT') log.info('files not counted', { why: messageOf(error) });
     }
     const before = this.clientsMax;
-    const use = { limit: this.openFilesMax, dataFiles: this.#dataFiles, members: countMembers() };
+    const use = {
+      limit: this.openFilesMax,
+      limitMax: this.#limitMax,
+      dataFiles: this.#dataFiles,
+      members: countMembers(),
+    };
     this.budget.resize(computeConnectionLimit(use));
     const fields = { maxclients: this.clientsMax, openFilesMax: this.openFilesMax };
     if (this.clientsMax > before) log.info('maxclients raised', fields);

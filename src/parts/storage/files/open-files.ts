@@ -15,19 +15,22 @@ export const OPEN_FILES_MAX = 512;
 /** A compaction keeps this many tables open, and as many value files. */
 export const JOB_OPEN_FILES_MAX = 16;
 
+/** A number of files, or a function that returns it. The result may grow, but must not shrink. */
+export type OpenFilesMax = number | (() => number);
+
 export class OpenFiles {
   readonly disk: Disk;
-  readonly #countMax: number;
+  readonly #countMax: () => number;
   /** The files that have a descriptor, in the order in which they are considered for closing. */
   readonly #open = new Set<ImmutableFile>();
   /** Number of descriptors, including those that are being opened or closed. */
   #count = 0;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(disk: Disk, countMax: number) {
-    assert(countMax >= 1, 'at least one file may be open');
+  constructor(disk: Disk, countMax: OpenFilesMax) {
     this.disk = disk;
-    this.#countMax = countMax;
+    this.#countMax = typeof countMax === 'number' ? () => countMax : countMax;
+    assert(this.#countMax() >= 1, 'at least one file may be open');
   }
 
   get count(): number {
@@ -41,7 +44,7 @@ export class OpenFiles {
 
   /** Resolves when the caller may open a descriptor. It must call release() after closing it. */
   reserve(): Promise<void> | undefined {
-    if (this.#count < this.#countMax) {
+    if (this.#count < this.#countMax()) {
       this.#count += 1;
       return undefined;
     }

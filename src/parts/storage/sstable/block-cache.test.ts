@@ -15,7 +15,7 @@ function get(table: TableCache, number: number, turns = 1): Buffer | undefined {
 
 test('a block survives as many evictions as it has turns', () => {
   const table = roomFor(4).addTable();
-  table.put(0, block('0'), 3);
+  table.put(0, block('0'), { isMetadata: false, turns: 3 });
   let puts = 0;
   while (table.has(0)) table.put(++puts, block('x'));
   // Each eviction makes room for three blocks.
@@ -52,7 +52,7 @@ test('cached blocks stay intact through evictions, drops and limit changes', () 
     const cached = get(table, n);
     if (cached === undefined) table.countMiss();
     else table.countHit();
-    if (cached === undefined) table.put(n, bytesOf(at, n));
+    if (cached === undefined) table.put(n, bytesOf(at, n), { isMetadata: n % 3 > 0, turns: 0 });
     else ok(cached.equals(bytesOf(at, n)), `step ${step}`);
     if (step % 701 === 0) {
       table.drop();
@@ -101,4 +101,44 @@ test("tables have separate blocks, and a drop removes only one table's blocks", 
   equal(cache.stats().blocks, 3);
   for (let n = 10; n < 23; n++) two.put(n, block('2'));
   equal(cache.stats().blocks, 10);
+});
+
+const METADATA = { isMetadata: true, turns: 3 };
+const MIB = 1024 * 1024;
+const upTo = (count: number) => Array.from({ length: count }, (_, n) => n);
+const bytesOf = (n: number) => Buffer.alloc(500 + (n % 600), `${n},`);
+
+test('blocks never displace metadata, which leaves them a sixteenth of the cache', () => {
+  const cache = new BlockCache(MIB);
+  const [metadata, blocks] = [cache.addTable(), cache.addTable()];
+  for (const n of upTo(1_100)) {
+    metadata.put(n, bytesOf(n), METADATA);
+    for (const each of upTo(5)) blocks.put(5 * n + each, block('x'));
+  }
+  for (const n of upTo(1_100)) deepEqual(get(metadata, n, 0), bytesOf(n));
+  for (const n of upTo(5_000)) metadata.put(n, bytesOf(n), METADATA);
+  ok(!cache.hasRoomForMetadata(0) && metadata.bytes <= (15 / 16) * MIB);
+  for (const n of upTo(50)) blocks.put(10_000 + n, block('x'));
+  ok(blocks.has(10_049) && cache.allocatedBytes <= MIB);
+});
+
+test('the metadata of dropped tables makes room for metadata and for blocks', () => {
+  const cache = new BlockCache(MIB);
+  const kept = cache.addTable();
+  for (let round = 0; round < 10; round++) {
+    const dropped = cache.addTable();
+    for (const n of upTo(800)) {
+      dropped.put(n, bytesOf(n), METADATA);
+      if (n % 40 === round) kept.put(n, bytesOf(n), { ...METADATA, turns: 0 });
+    }
+    dropped.drop();
+  }
+  const blocks = cache.addTable();
+  for (const n of upTo(10_000)) blocks.put(n, block('x'));
+  ok(blocks.bytes > MIB / 2, `${blocks.bytes} bytes of blocks`);
+  for (const n of upTo(800)) deepEqual(get(kept, n), n % 40 < 10 ? bytesOf(n) : undefined);
+  cache.limitTo(MIB / 2);
+  equal(kept.blocks, 200);
+  cache.limitTo(0);
+  deepEqual([cache.stats().bytes, cache.allocatedBytes], [0, 0]);
 });

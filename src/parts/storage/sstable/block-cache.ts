@@ -9,6 +9,10 @@
 // to the newest segment, and a hit only sets the number of turns that the block survives. When no
 // segment can be added, the oldest segment is compacted: blocks with turns left move to its start
 // and lose a turn, and the other blocks are evicted. That segment then becomes the newest.
+//
+// Metadata comes first. The filters and indexes of lookups have a queue of segments of their own,
+// which takes segments from the other queue as it grows. So blocks never displace them, and
+// evicting blocks does not copy them. The queue returns the space of tables that were dropped.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import { BlockAddresses } from './block-addresses.ts';
@@ -28,6 +32,14 @@ const SEGMENT_BYTES_MIN = 64 * 1024;
  * Compacting a segment evicts at most this fraction of the cache, unless the cache is very small.
  */
 const SEGMENT_SHARE = 1 / 16;
+/** Metadata leaves this fraction of the segments to other blocks, and at least one segment. */
+const BLOCKS_SHARE_MIN = 1 / 16;
+/** A cache with fewer segments has only one queue. */
+const DIVIDED_SEGMENTS_MIN = 4;
+/** Metadata reuses its segments instead of taking more, while this fraction of them is garbage. */
+const GARBAGE_SHARE_MAX = 1 / 16;
+/** Metadata that lookups can do without may fill this fraction of the room for metadata. */
+const OPTIONAL_SHARE_MAX = 7 / 8;
 /** An address is (segment id << 16 | offset / 16). Id 0 is unused, so address 0 means none. */
 const OFFSET_BITS = 16;
 const OFFSET_MASK = 2 ** OFFSET_BITS - 1;
@@ -51,9 +63,28 @@ class Segment {
   }
 }
 
+class SegmentQueue {
+  /** The segments in eviction order, oldest first. */
+  readonly segments: Segment[] = [];
+  /** Size of the records in the segments, including the records of dropped tables. */
+  usedBytes = 0;
+}
+
+/** Which blocks of a segment survive its compaction. */
+type Survivors = 'all' | 'with-turns' | 'none';
+
 function recordBytesOf(length: number): number {
   return HEADER_BYTES + Math.ceil(length / HEADER_BYTES) * HEADER_BYTES;
 }
+
+/** How the cache treats a new block. */
+export interface Rank {
+  readonly isMetadata: boolean;
+  /** Number of evictions that the block survives without a hit. */
+  readonly turns: number;
+}
+
+const LOWEST_RANK: Rank = { isMetadata: false, turns: 0 };
 
 export interface CacheStats {
   readonly hits: number;
@@ -71,10 +102,12 @@ export class BlockCache {
   readonly #addresses = new BlockAddresses();
   #nextId = 1;
   readonly #segmentsById: (Segment | undefined)[] = [undefined];
-  /** The segments in eviction order, oldest first. */
-  readonly #queue: Segment[] = [];
+  readonly #metadata = new SegmentQueue();
+  readonly #others = new SegmentQueue();
   #segmentsMax = 0;
+  #metadataSegmentsMax = 0;
   #bytes = 0;
+  #metadataBytes = 0;
   #blocks = 0;
   /** Hits and misses of the lookups of entries. Filters and indexes are not counted. */
   hits = 0;
@@ -94,7 +127,18 @@ export class BlockCache {
 
   /** Memory of all segments, including their free space. */
   get allocatedBytes(): number {
-    return this.#queue.length * this.#segmentBytes;
+    return this.#segmentCount * this.#segmentBytes;
+  }
+
+  /** Whether the cache is large enough to keep metadata apart from other blocks. */
+  get isDivided(): boolean {
+    return this.#metadataSegmentsMax > 0;
+  }
+
+  /** Whether this much more metadata would displace no other metadata, and leave room for more. */
+  hasRoomForMetadata(bytes: number): boolean {
+    const bytesMax = this.#metadataSegmentsMax * this.#segmentBytes;
+    return this.#metadataBytes + bytes <= OPTIONAL_SHARE_MAX * bytesMax;
   }
 
   /**
@@ -104,11 +148,11 @@ export class BlockCache {
   limitTo(bytes: number): void {
     const segments = Math.floor(Math.min(bytes, this.#bytesMax) / this.#segmentBytes);
     this.#segmentsMax = Math.max(0, Math.min(segments, SEGMENTS_MAX));
-    while (this.#queue.length > this.#segmentsMax) {
-      const oldest = this.#queue.shift() as Segment;
-      this.#compact(oldest, false);
-      this.#segmentsById[oldest.id] = undefined;
-    }
+    const left = Math.ceil(this.#segmentsMax * BLOCKS_SHARE_MIN);
+    const isDivided = this.#segmentsMax >= DIVIDED_SEGMENTS_MIN;
+    this.#metadataSegmentsMax = isDivided ? this.#segmentsMax - left : 0;
+    while (this.#metadata.segments.length > this.#metadataSegmentsMax) this.#free(this.#metadata);
+    while (this.#segmentCount > this.#segmentsMax) this.#free(this.#others);
   }
 
   /** Returns a new, empty part of the cache for a table. */
@@ -121,7 +165,9 @@ export class BlockCache {
   /** Removes all blocks of the table. A compaction of their segment reuses the space. */
   drop(table: TableCache): void {
     if (!this.#tables.delete(table.id)) return;
-    this.#count(table, -table.blocks, -table.bytes);
+    this.#blocks -= table.blocks;
+    this.#bytes -= table.bytes;
+    this.#metadataBytes -= table.metadataBytes;
     table.isDropped = true;
   }
 
@@ -143,11 +189,12 @@ export class BlockCache {
   }
 
   /** Copies a block into the cache, unless it is larger than a segment. */
-  put(table: TableCache, block: number, bytes: Buffer, turns: number): void {
+  put(table: TableCache, block: number, bytes: Buffer, { isMetadata, turns }: Rank): void {
     const recordBytes = recordBytesOf(bytes.length);
     if (table.isDropped || table.has(block)) return;
     if (recordBytes > this.#segmentBytes || this.#segmentsMax === 0) return;
-    const segment = this.#segmentWithRoom(recordBytes);
+    const queue = isMetadata && this.isDivided ? this.#metadata : this.#others;
+    const segment = this.#segmentWithRoom(queue, recordBytes);
     const { end, words } = segment;
     const header = end / 4;
     words[header + TABLE] = table.id;
@@ -156,26 +203,64 @@ export class BlockCache {
     words[header + TURNS] = turns;
     segment.bytes.set(bytes, end + HEADER_BYTES);
     segment.end += recordBytes;
+    queue.usedBytes += recordBytes;
     this.#addresses.set(table.id, block, segment.addressOf(end));
-    this.#count(table, 1, recordBytes);
+    this.#count(queue, table, 1, recordBytes);
   }
 
   stats(): CacheStats {
     return { hits: this.hits, misses: this.misses, blocks: this.#blocks, bytes: this.#bytes };
   }
 
-  #segmentWithRoom(recordBytes: number): Segment {
-    let newest = this.#queue.at(-1);
-    let compactions = 0;
-    while (newest === undefined || newest.end + recordBytes > this.#segmentBytes) {
-      if (this.#queue.length < this.#segmentsMax) newest = this.#allocateSegment();
-      else {
-        newest = this.#queue.shift() as Segment;
-        this.#compact(newest, compactions++ < COMPACTIONS_MAX);
-      }
-      this.#queue.push(newest);
+  get #segmentCount(): number {
+    return this.#metadata.segments.length + this.#others.segments.length;
+  }
+
+  #segmentWithRoom(queue: SegmentQueue, recordBytes: number): Segment {
+    let newest = queue.segments.at(-1);
+    for (let steps = 0; newest === undefined || !this.#fits(newest, recordBytes); steps++) {
+      const isLate = steps >= COMPACTIONS_MAX;
+      newest =
+        queue === this.#metadata ? this.#nextForMetadata(isLate) : this.#nextForOthers(isLate);
+      queue.segments.push(newest);
     }
     return newest;
+  }
+
+  #fits(segment: Segment, recordBytes: number): boolean {
+    return segment.end + recordBytes <= this.#segmentBytes;
+  }
+
+  #nextForMetadata(isLate: boolean): Segment {
+    const queue = this.#metadata;
+    const garbageBytes = queue.usedBytes - this.#metadataBytes;
+    if (!isLate && garbageBytes > GARBAGE_SHARE_MAX * queue.usedBytes) {
+      return this.#takeOldest(queue, 'all');
+    }
+    if (queue.segments.length === this.#metadataSegmentsMax) {
+      return this.#takeOldest(queue, isLate ? 'none' : 'with-turns');
+    }
+    if (this.#segmentCount < this.#segmentsMax) return this.#allocateSegment();
+    return this.#takeOldest(this.#others, 'none');
+  }
+
+  #nextForOthers(isLate: boolean): Segment {
+    if (this.#segmentCount < this.#segmentsMax) return this.#allocateSegment();
+    const { length } = this.#metadata.segments;
+    const spareSegments = length - this.#metadataBytes / this.#segmentBytes;
+    // The margin is twice the garbage that metadata tolerates, so no segment goes back and forth.
+    const hasSpare = spareSegments >= 2 + 2 * GARBAGE_SHARE_MAX * length;
+    const vacated = hasSpare ? this.#vacateMetadataSegment() : undefined;
+    return vacated ?? this.#takeOldest(this.#others, isLate ? 'none' : 'with-turns');
+  }
+
+  /** Moves the oldest metadata into the newest segment. Returns a segment that is empty then. */
+  #vacateMetadataSegment(): Segment | undefined {
+    const queue = this.#metadata;
+    const oldest = this.#takeOldest(queue, 'all', queue.segments.at(-1));
+    if (oldest.end === 0) return oldest;
+    queue.segments.push(oldest);
+    return undefined;
   }
 
   #allocateSegment(): Segment {
@@ -186,11 +271,19 @@ export class BlockCache {
     return segment;
   }
 
-  /** Evicts a segment's blocks. With `keepsHits`, blocks protected by find() move to its start. */
-  #compact(segment: Segment, keepsHits: boolean): void {
-    const { bytes, words } = segment;
-    let end = 0;
-    for (let offset = 0, next = 0; offset < segment.end; offset = next) {
+  #free(queue: SegmentQueue): void {
+    this.#segmentsById[this.#takeOldest(queue, 'none').id] = undefined;
+  }
+
+  /**
+   * Removes the oldest segment from the queue, and compacts it. The survivors move to the end of
+   * `other` if they fit, and otherwise to the start of their own segment.
+   */
+  #takeOldest(queue: SegmentQueue, survivors: Survivors, other?: Segment): Segment {
+    const segment = queue.segments.shift() as Segment;
+    const { bytes, end, words } = segment;
+    segment.end = 0;
+    for (let offset = 0, next = 0; offset < end; offset = next) {
       const header = offset / 4;
       const block = words[header + BLOCK] as number;
       const recordBytes = recordBytesOf(words[header + LENGTH] as number);
@@ -198,26 +291,33 @@ export class BlockCache {
       const id = words[header + TABLE] as number;
       const table = this.#tables.get(id);
       const turns = words[header + TURNS] as number;
-      if (table !== undefined && keepsHits && turns > 0) {
-        words[header + TURNS] = turns - 1;
-        if (end !== offset) {
-          bytes.copyWithin(end, offset, next);
-          this.#addresses.set(id, block, segment.addressOf(end));
-        }
-        end += recordBytes;
-      } else {
+      const survives = survivors === 'all' || (survivors === 'with-turns' && turns > 0);
+      if (table === undefined || !survives) {
         this.#addresses.delete(id, block);
-        if (table !== undefined) this.#count(table, -1, -recordBytes);
+        queue.usedBytes -= recordBytes;
+        if (table !== undefined) this.#count(queue, table, -1, -recordBytes);
+        continue;
       }
+      if (survivors === 'with-turns') words[header + TURNS] = turns - 1;
+      const target = other !== undefined && this.#fits(other, recordBytes) ? other : segment;
+      if (target !== segment || target.end !== offset) {
+        if (target === segment) bytes.copyWithin(target.end, offset, next);
+        else bytes.copy(target.bytes, target.end, offset, next);
+        this.#addresses.set(id, block, target.addressOf(target.end));
+      }
+      target.end += recordBytes;
     }
-    segment.end = end;
+    return segment;
   }
 
-  #count(table: TableCache, blocks: number, bytes: number): void {
+  #count(queue: SegmentQueue, table: TableCache, blocks: number, bytes: number): void {
     table.blocks += blocks;
     table.bytes += bytes;
     this.#blocks += blocks;
     this.#bytes += bytes;
+    if (queue !== this.#metadata) return;
+    table.metadataBytes += bytes;
+    this.#metadataBytes += bytes;
   }
 }
 
@@ -227,9 +327,8 @@ export class TableCache {
   readonly id: number;
   blocks = 0;
   bytes = 0;
+  metadataBytes = 0;
   isDropped = false;
-  /** Number of coming lookups that have already been counted as misses. */
-  #missesAhead = 0;
 
   constructor(cache: BlockCache, id: number) {
     this.#cache = cache;
@@ -248,23 +347,20 @@ export class TableCache {
     return true;
   }
 
-  put(block: number, bytes: Buffer, turns = 0): void {
-    this.#cache.put(this, block, bytes, turns);
+  put(block: number, bytes: Buffer, rank = LOWEST_RANK): void {
+    this.#cache.put(this, block, bytes, rank);
+  }
+
+  hasRoomForMetadata(bytes: number): boolean {
+    return this.#cache.hasRoomForMetadata(bytes);
   }
 
   countHit(): void {
-    if (this.#missesAhead > 0) this.#missesAhead -= 1;
-    else this.#cache.hits += 1;
+    this.#cache.hits += 1;
   }
 
   countMiss(): void {
     this.#cache.misses += 1;
-  }
-
-  /** Counts a lookup that is repeated when its block has arrived, and must not be a hit then. */
-  countMissAhead(): void {
-    this.countMiss();
-    this.#missesAhead += 1;
   }
 
   drop(): void {

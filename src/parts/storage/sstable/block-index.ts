@@ -6,7 +6,7 @@
 // A piece's separator is the shortest key that is greater than the last key of the previous piece
 // and not greater than the piece's own first key.
 
-import { ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { type ByteSpan, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import type { TableKey } from '../table-entry.ts';
 
 /**
@@ -158,6 +158,14 @@ export class BlockIndex {
 
   extent(piece: number): Extent {
     return { offset: this.offset(piece), length: this.length(piece) };
+  }
+
+  /** Points `span` at the separator of `piece`, which must not be the first piece. */
+  pointAtSeparator(piece: number, span: ByteSpan): void {
+    const endAt = this.#recordsAt + piece * RECORD_BYTES + END_AT;
+    const start = u32At(this.#bytes, endAt - RECORD_BYTES);
+    const from = this.#recordsAt + this.count * RECORD_BYTES + start;
+    span.pointAt(this.#bytes, from, u32At(this.#bytes, endAt) - start);
   }
 
   /** Returns the only piece that may contain `key`. */

@@ -10,8 +10,9 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ImmutableFile } from '../files/open-files.ts';
 import { openPiece } from '../files/piece.ts';
 import { corruptionAt, decodingAt } from '../storage-errors.ts';
-import type { TableCache } from './block-cache.ts';
+import type { Rank, TableCache } from './block-cache.ts';
 import { checkIndex, type Extent } from './block-index.ts';
+import { compactIndex } from './compact-index.ts';
 import { checkPartition } from './filter.ts';
 import type { TableOutline } from './table-outline.ts';
 
@@ -20,19 +21,33 @@ export const INDEX = 1;
 export const DIRECTORY = 2;
 export const FILTER = 3;
 export const PROPERTIES = 4;
+/** An index in the form that lookups use (compact-index.ts). It is read from the same bytes. */
+export const COMPACT_INDEX = 5;
+/** A partition of the filter of a lookup's last table, without which it reads one block too. */
+export const OLDEST_FILTER = 6;
 export type PieceKind =
   | typeof BLOCK
   | typeof INDEX
   | typeof DIRECTORY
   | typeof FILTER
-  | typeof PROPERTIES;
+  | typeof PROPERTIES
+  | typeof COMPACT_INDEX
+  | typeof OLDEST_FILTER;
 
 /**
- * By kind, the number of evictions that a piece survives after it was read, and after a hit. A
- * filter saves a read for thousands of keys, an index for hundreds, and a block for a few.
+ * By kind, the rank of a piece that was read, and the number of evictions that it survives after a
+ * hit. A filter saves a read for thousands of keys, an index for hundreds, and a block for a few.
  */
-const TURNS_AT_FIRST = [0, 1, 3, 3, 0];
-const TURNS_AFTER_HIT = [1, 3, 12, 12, 1];
+const RANKS: readonly Rank[] = [
+  { isMetadata: false, turns: 0 },
+  { isMetadata: false, turns: 1 },
+  { isMetadata: true, turns: 3 },
+  { isMetadata: true, turns: 3 },
+  { isMetadata: false, turns: 0 },
+  { isMetadata: true, turns: 3 },
+  { isMetadata: true, turns: 0 },
+];
+const TURNS_AFTER_HIT = [1, 3, 12, 12, 1, 12, 1];
 
 /** Cache keys are piece offsets divided by this unit. No piece is shorter, so keys are unique. */
 const OFFSET_UNIT = 8;
@@ -66,10 +81,8 @@ export class TablePieces {
   readonly outline: TableOutline;
   readonly cache: TableCache;
   readonly #file: ImmutableFile;
-  /** The listeners of each piece that is being read, by offset; undefined if there is none. */
+  /** The listeners of each piece that is being read, by placeOf(); undefined if there is none. */
   #loading: Map<number, ReadListener[]> | undefined;
-  /** The piece whose listeners are being called. They find it even if the cache has no room. */
-  #arrived: { readonly offset: number; readonly payload: Buffer } | undefined;
   /** Number of reads of blocks from the disk, and their bytes. */
   blockReads = 0;
   blockBytesRead = 0;
@@ -96,30 +109,26 @@ export class TablePieces {
    * counted in that case, because the caller then calls read() or load().
    */
   findNow(kind: PieceKind, extent: Extent, span: ByteSpan): boolean {
-    const { offset } = extent;
-    if (this.peek(offset, span, TURNS_AFTER_HIT[kind])) {
+    if (this.findCached(kind, extent, span)) {
       if (kind === BLOCK) this.cache.countHit();
       return true;
     }
-    const hasArrived = this.#arrived?.offset === offset;
-    const payload = hasArrived ? this.#arrived?.payload : this.#readNow(kind, extent);
+    const payload = this.#readNow(kind, extent);
     if (payload === undefined) return false;
-    if (kind === BLOCK && !hasArrived) this.cache.countMiss();
+    if (kind === BLOCK) this.cache.countMiss();
     span.pointAt(payload);
     return true;
   }
 
-  /**
-   * Like findNow(), for a lookup that will be repeated, and without looking in the cache. Returns
-   * false for an unreadable piece too, because load() reports its error.
-   */
+  /** Like findNow(), but looks only in the cache, and counts nothing. */
+  findCached(kind: PieceKind, { offset }: Extent, span: ByteSpan): boolean {
+    return this.peek(placeOf(kind, offset), span, TURNS_AFTER_HIT[kind]);
+  }
+
+  /** Like findNow(), but returns false for an unreadable piece too, which load() then reports. */
   readAhead(kind: PieceKind, extent: Extent, span: ByteSpan): boolean {
     try {
-      const payload = this.#readNow(kind, extent);
-      if (payload === undefined) return false;
-      if (kind === BLOCK) this.cache.countMissAhead();
-      span.pointAt(payload);
-      return true;
+      return this.findNow(kind, extent, span);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       return false;
@@ -128,7 +137,6 @@ export class TablePieces {
 
   /** Reads a piece for which findNow() has returned false. Resolves with a copy. */
   read(kind: PieceKind, extent: Extent): Promise<Buffer> {
-    if (kind === BLOCK) this.cache.countMiss();
     return new Promise((resolve, reject) => {
       this.load(kind, extent, (read) =>
         read instanceof Error ? reject(read) : resolve(Buffer.from(read)),
@@ -153,13 +161,15 @@ export class TablePieces {
    */
   load(kind: PieceKind, { offset, length }: Extent, listener: ReadListener): void {
     const loading = (this.#loading ??= new Map<number, ReadListener[]>());
-    const listeners = loading.get(offset);
+    const place = placeOf(kind, offset);
+    const listeners = loading.get(place);
+    if (kind === BLOCK) this.cache.countMiss();
     if (listeners !== undefined) {
       listeners.push(listener);
       return;
     }
     if (kind === BLOCK) this.#count(length);
-    loading.set(offset, [listener]);
+    loading.set(place, [listener]);
     this.#file.readLater(offset, length, (piece) => this.#deliver(kind, offset, piece));
   }
 
@@ -179,7 +189,10 @@ export class TablePieces {
   }
 
   addToCache(kind: PieceKind, offset: number, payload: Buffer): Buffer {
-    if (offset < FILE_BYTES_MAX) this.cache.put(cacheKeyOf(offset), payload, TURNS_AT_FIRST[kind]);
+    const place = placeOf(kind, offset);
+    const isLikeBlock = kind === OLDEST_FILTER && !this.cache.hasRoomForMetadata(payload.length);
+    const rank = RANKS[isLikeBlock ? BLOCK : kind];
+    if (place < FILE_BYTES_MAX) this.cache.put(cacheKeyOf(place), payload, rank);
     return payload;
   }
 
@@ -190,7 +203,7 @@ export class TablePieces {
 
   /** Returns undefined if the piece cannot be read without waiting. */
   #readNow(kind: PieceKind, { offset, length }: Extent): Buffer | undefined {
-    if (this.#loading?.has(offset)) return undefined;
+    if (this.#loading?.has(placeOf(kind, offset))) return undefined;
     const room = pieceScratch(length);
     const read = this.#file.readNow(room, offset);
     if (read === undefined) return undefined;
@@ -201,16 +214,15 @@ export class TablePieces {
 
   #deliver(kind: PieceKind, offset: number, piece: Buffer | Error): void {
     const loading = this.#loading as Map<number, ReadListener[]>;
-    const listeners = loading.get(offset) as ReadListener[];
-    loading.delete(offset);
+    const place = placeOf(kind, offset);
+    const listeners = loading.get(place) as ReadListener[];
+    loading.delete(place);
     if (loading.size === 0) this.#loading = undefined;
     const payload = piece instanceof Error ? piece : this.#accept(kind, offset, piece);
-    if (!(payload instanceof Error)) this.#arrived = { offset, payload };
-    try {
-      for (const listener of listeners) listener(payload);
-    } finally {
-      this.#arrived = undefined;
-    }
+    // The lookups of one listener may compact other indexes, before the next listener gets this.
+    const isShared = kind === COMPACT_INDEX && !(payload instanceof Error);
+    const result = isShared ? Buffer.from(payload) : payload;
+    for (const listener of listeners) listener(result);
   }
 
   /** Checks a piece that has arrived, and adds it to the cache. Returns it or CORRUPTION. */
@@ -227,17 +239,24 @@ export class TablePieces {
     const { name } = this.#file;
     if (piece.length < OFFSET_UNIT) throw corruptionAt(name, offset, 'a piece is too short');
     const payload = openPiece(piece, name, { number: this.number, offset }, allocate);
-    if (kind === FILTER) this.decoding(offset, () => checkPartition(payload));
-    if (kind === INDEX || kind === DIRECTORY) {
+    if (kind === FILTER || kind === OLDEST_FILTER) {
+      this.decoding(offset, () => checkPartition(payload));
+    }
+    if (kind === INDEX || kind === DIRECTORY || kind === COMPACT_INDEX) {
       this.decoding(offset, () => checkIndex(payload, this.outline.filtersOffset));
     }
-    return payload;
+    return kind === COMPACT_INDEX ? compactIndex(payload) : payload;
   }
 
   #count(bytes: number): void {
     this.blockReads += 1;
     this.blockBytesRead += bytes;
   }
+}
+
+/** An index is longer than two units, so its compact form can have the key of its second unit. */
+function placeOf(kind: PieceKind, offset: number): number {
+  return kind === COMPACT_INDEX ? offset + OFFSET_UNIT : offset;
 }
 
 function cacheKeyOf(offset: number): number {

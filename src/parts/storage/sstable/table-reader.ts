@@ -2,6 +2,10 @@
 // partition of the filter and, unless that rules out the key, the directory, an index and a block
 // (key-search.ts). It returns at once if these are in memory. If the disk is needed, get() returns
 // a promise, and load() calls a listener.
+//
+// The filters of the oldest tables are by far the largest, and reading one costs as much as the
+// block that it may save. So a lookup reads such a filter only if the cache has room to keep it, or
+// if nearly all recent lookups were for absent keys. Otherwise it goes straight to the block.
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
@@ -24,8 +28,18 @@ import { filterOffsetOf, KeySearch } from './key-search.ts';
 import { decodeProperties } from './sstable-format.ts';
 import { checkPieces, type OnRead } from './table-check.ts';
 import { type CursorOptions, TableCursor } from './table-cursor.ts';
+
 import { readOutline, readTableEnd, type TableOutline } from './table-outline.ts';
-import { BLOCK, DIRECTORY, FILTER, INDEX, PROPERTIES, TablePieces } from './table-pieces.ts';
+import {
+  BLOCK,
+  COMPACT_INDEX,
+  DIRECTORY,
+  FILTER,
+  INDEX,
+  OLDEST_FILTER,
+  PROPERTIES,
+  TablePieces,
+} from './table-pieces.ts';
 
 export type { TableCursor };
 
@@ -67,14 +81,30 @@ export async function openTable(disk: Disk, number: number, cache: BlockCache): 
 /** Heap that the objects of a table take, in the table set and here, apart from its keys. */
 const OBJECT_BYTES = 1600;
 const VALUE_USE_BYTES = 56;
-/** A filter is preloaded only if it takes at most this share of the cache. */
-const PRELOADED_SHARE_MAX = 1 / 8;
+/** The usual size of a compact index in the cache. */
+const COMPACT_INDEX_BYTES = 8 * INDEX_BLOCKS;
+/** Beyond this share of absent keys, a lookup reads a filter even if the cache cannot keep it. */
+const MOSTLY_ABSENT_SHARE = 15 / 16;
+/** The weight of one lookup in that share. */
+const LOOKUP_WEIGHT = 1 / 16;
 
 const piece = new ByteSpan();
 const peekSearch = new KeySearch(Buffer.alloc(0), 0);
-const unusedSpan = new StoredSpan();
+const loadedSpan = new StoredSpan();
 
 type FoundEntry = TableEntry | undefined;
+
+/** The kind of a key's entry, or undefined if the table certainly lacks the key. */
+export type Loaded = EntryKind | undefined | 'unreadable';
+
+export interface HashedKey {
+  readonly key: TableKey;
+  /** The result of hashOfTableKey(key). */
+  readonly hash: number;
+}
+
+/** `found` points at the value of the entry, until the next read of any table. */
+export type LoadListener = (loaded: Loaded, found: StoredSpan) => void;
 
 export class Table {
   readonly info: TableFile;
@@ -87,6 +117,8 @@ export class Table {
   #filterChecks = 0;
   #filterNegatives = 0;
   #filterFalsePositives = 0;
+  /** The moving average of the share of lookups whose key the table lacks. */
+  #absentShare = 0;
 
   /** The first read checks that the file matches `info`. */
   constructor(
@@ -118,74 +150,73 @@ export class Table {
   }
 
   /**
-   * Caches the filter and the directory of a new table, which the next lookups need, unless they
-   * would displace much else. The indexes follow while the cache has room. Rejects like open().
+   * Caches the metadata of a new table, which the next lookups need, as far as it displaces no
+   * other metadata. Rejects like open().
    */
-  async preload(): Promise<void> {
+  async preload(isOldest: boolean): Promise<void> {
     const pieces = await this.open();
     const { cache } = this.#resources;
-    const { filterBytes, filters, filtersOffset } = pieces.outline;
-    if (filters * filterBytes > PRELOADED_SHARE_MAX * cache.bytesMax) return;
+    const { converted, filterBytes, filters, filtersOffset } = pieces.outline;
+    if (converted !== undefined || !cache.hasRoomForMetadata(0)) return;
     const directory = await readDirectory(pieces);
-    const hasRoom = cache.allocatedBytes < cache.bytesMax;
-    const indexes = Array.from({ length: hasRoom ? directory.count : 0 }, async (_, at) => {
-      await pieces.preload(INDEX, directory.extent(at));
+    const indexBytes = directory.count * COMPACT_INDEX_BYTES;
+    const indexCount = cache.hasRoomForMetadata(indexBytes) ? directory.count : 0;
+    const filterCount = cache.hasRoomForMetadata(indexBytes + filters * filterBytes) ? filters : 0;
+    const indexes = Array.from({ length: indexCount }, async (_, at) => {
+      await pieces.preload(COMPACT_INDEX, directory.extent(at));
     });
-    const partitions = Array.from({ length: filters }, async (_, at) => {
-      await pieces.preload(FILTER, {
-        offset: filtersOffset + at * filterBytes,
-        length: filterBytes,
-      });
+    const partitions = Array.from({ length: filterCount }, async (_, at) => {
+      const extent = { offset: filtersOffset + at * filterBytes, length: filterBytes };
+      await pieces.preload(isOldest ? OLDEST_FILTER : FILTER, extent);
     });
     await Promise.all([...indexes, ...partitions]);
   }
 
   /**
-   * Returns the entry of `key`; `hash` is hashOfTableKey(key). Returns a promise only if the disk
-   * is needed. Rejects (or throws) with CORRUPTION or IO_ERROR. The key of the entry is `key`
-   * itself, and its value is a copy.
+   * Returns the entry of `key`; `hash` is hashOfTableKey(key). `isOldest` says that no other table
+   * is searched after this table. Returns a promise only if the disk is needed. Rejects (or throws)
+   * with CORRUPTION or IO_ERROR. The key of the entry is `key` itself, and its value is a copy.
    */
-  get(key: TableKey, hash: number): MaybePromise<FoundEntry> {
+  get(key: TableKey, hash: number, isOldest = false): MaybePromise<FoundEntry> {
     const pieces = this.open();
-    if (pieces instanceof Promise) return pieces.then(() => this.get(key, hash));
-    return this.#get(pieces, new KeySearch(key, hash).begin(pieces.outline));
+    if (pieces instanceof Promise) return pieces.then(() => this.get(key, hash, isOldest));
+    return this.#get(pieces, this.#begin(pieces, new KeySearch(key, hash), isOldest));
   }
 
   /**
    * Like get(), but never waits and starts no asynchronous read; see TableSet.peek. `found` is
    * valid until the next read of any table. Throws if a piece is unreadable.
    */
-  peek(key: TableKey, hash: number, found: StoredSpan): EntryKind | 'on-disk' | undefined {
+  peek(
+    { key, hash }: HashedKey,
+    isOldest: boolean,
+    found: StoredSpan,
+  ): EntryKind | 'on-disk' | undefined {
     const pieces = this.#pieces;
     if (pieces === undefined) return 'on-disk';
-    const search = peekSearch.of(key, hash).begin(pieces.outline);
+    const search = this.#begin(pieces, peekSearch.of(key, hash), isOldest);
     while (pieces.findNow(search.kind, search, piece)) {
-      if (search.kind === BLOCK) {
-        const kind = peekInBlock(piece.view(), key, found);
-        if (kind === undefined) this.#filterFalsePositives += 1;
-        return kind;
-      }
+      if (search.kind === BLOCK) return this.#peekInBlock(search, found);
       if (!this.#advance(pieces, search)) return undefined;
     }
     return 'on-disk';
   }
 
   /**
-   * Starts to read the pieces of the key into the cache, and returns `loading`. It then calls
-   * `onLoaded` with whether the table certainly lacks the key. If no read is needed, it returns
-   * that answer itself. An unreadable piece is not reported, because get() will report it.
+   * Looks up the key, and calls the listener once: at once if no read is needed. The error of an
+   * unreadable piece is not reported, because get() will report it.
    */
-  load(key: TableKey, hash: number, onLoaded: (isAbsent: boolean) => void): 'loading' | boolean {
+  load(wanted: HashedKey, isOldest: boolean, listener: LoadListener): void {
     const pieces = this.open();
-    if (!(pieces instanceof Promise)) {
-      return this.#load(pieces, new KeySearch(key, hash).begin(pieces.outline), onLoaded);
+    if (pieces instanceof Promise) {
+      pieces.then(
+        () => this.load(wanted, isOldest, listener),
+        () => listener('unreadable', loadedSpan),
+      );
+    } else {
+      const search = this.#begin(pieces, new KeySearch(wanted.key, wanted.hash), isOldest);
+      this.#load(pieces, search, listener);
     }
-    const resume = () => {
-      const isAbsent = this.load(key, hash, onLoaded);
-      if (isAbsent !== 'loading') onLoaded(isAbsent);
-    };
-    pieces.then(resume, () => onLoaded(false));
-    return 'loading';
   }
 
   /** Checks only the filter, without counting a lookup. Fails like get(). */
@@ -299,12 +330,36 @@ export class Table {
     return this.#pieces;
   }
 
+  /** Begins the search at the filter, or after a filter that is not worth a read. */
+  #begin(pieces: TablePieces, search: KeySearch, isOldest: boolean): KeySearch {
+    const { cache } = this.#resources;
+    search.begin(pieces.outline, isOldest && cache.isDivided);
+    if (search.kind === FILTER || this.#absentShare > MOSTLY_ABSENT_SHARE) return search;
+    if (!cache.hasRoomForMetadata(search.length) && !pieces.peek(search.offset, piece)) {
+      search.skipFilter(pieces.outline);
+    }
+    return search;
+  }
+
   /** Passes `piece` to the search, and counts the result of a filter. */
   #advance({ outline }: TablePieces, search: KeySearch): boolean {
-    if (search.kind === FILTER) this.#filterChecks += 1;
+    if (search.isAtFilter) this.#filterChecks += 1;
     if (search.advance(outline, piece)) return true;
     this.#filterNegatives += 1;
+    this.#countOutcome(search, false);
     return false;
+  }
+
+  /** Searches the block in `piece`. Throws BAD_BYTES. */
+  #peekInBlock(search: KeySearch, found: StoredSpan): EntryKind | undefined {
+    const kind = peekInBlock(piece.view(), search.key, found);
+    this.#countOutcome(search, kind !== undefined);
+    return kind;
+  }
+
+  #countOutcome({ hasPassedFilter }: KeySearch, isFound: boolean): void {
+    this.#absentShare += ((isFound ? 0 : 1) - this.#absentShare) * LOOKUP_WEIGHT;
+    if (hasPassedFilter && !isFound) this.#filterFalsePositives += 1;
   }
 
   /** `arrived` is the piece that the search needs, if the caller has it. */
@@ -312,44 +367,48 @@ export class Table {
     if (arrived !== undefined) piece.pointAt(arrived);
     let hasPiece = arrived !== undefined;
     while (hasPiece || pieces.findNow(search.kind, search, piece)) {
-      if (search.kind === BLOCK) return this.#findIn(pieces, search, piece.view());
+      if (search.kind === BLOCK) return this.#copyFromBlock(pieces, search);
       if (!this.#advance(pieces, search)) return undefined;
       hasPiece = false;
     }
     return pieces.read(search.kind, search).then((read) => this.#get(pieces, search, read));
   }
 
-  #findIn(pieces: TablePieces, { key, offset }: KeySearch, payload: Buffer): FoundEntry {
-    const entry = pieces.decoding(offset, () => findInBlock(payload, key));
-    if (entry !== undefined) return { ...entry, value: Buffer.from(entry.value) };
-    this.#filterFalsePositives += 1;
-    return undefined;
+  #copyFromBlock(pieces: TablePieces, search: KeySearch): FoundEntry {
+    const entry = pieces.decoding(search.offset, () => findInBlock(piece.view(), search.key));
+    this.#countOutcome(search, entry !== undefined);
+    return entry === undefined ? undefined : { ...entry, value: Buffer.from(entry.value) };
   }
 
-  #load(
-    pieces: TablePieces,
-    search: KeySearch,
-    onLoaded: (isAbsent: boolean) => void,
-    arrived?: Buffer,
-  ): 'loading' | boolean {
+  #load(pieces: TablePieces, search: KeySearch, listener: LoadListener, arrived?: Buffer): void {
     if (arrived !== undefined) piece.pointAt(arrived);
     let hasPiece = arrived !== undefined;
     // The caller has just tried the page cache for the first missing piece, but not for the others.
     while (
       hasPiece ||
-      pieces.peek(search.offset, piece) ||
-      (arrived !== undefined && pieces.readAhead(search.kind, search, piece))
+      (arrived === undefined
+        ? pieces.findCached(search.kind, search, piece)
+        : pieces.readAhead(search.kind, search, piece))
     ) {
-      if (search.kind === BLOCK) return isAbsentFrom(piece.view(), search.key);
-      if (!search.advance(pieces.outline, piece)) return true;
+      if (search.kind === BLOCK || !this.#advance(pieces, search)) {
+        listener(search.kind === BLOCK ? this.#loadFromBlock(search) : undefined, loadedSpan);
+        return;
+      }
       hasPiece = false;
     }
-    if (search.kind === BLOCK) pieces.cache.countMissAhead();
     pieces.load(search.kind, search, (read) => {
-      const isAbsent = !(read instanceof Error) && this.#load(pieces, search, onLoaded, read);
-      if (isAbsent !== 'loading') onLoaded(isAbsent);
+      if (read instanceof Error) listener('unreadable', loadedSpan);
+      else this.#load(pieces, search, listener, read);
     });
-    return 'loading';
+  }
+
+  #loadFromBlock(search: KeySearch): Loaded {
+    try {
+      return this.#peekInBlock(search, loadedSpan);
+    } catch (error) {
+      if (hasCode(error, 'BAD_BYTES')) return 'unreadable';
+      throw error;
+    }
   }
 }
 
@@ -364,14 +423,4 @@ async function readDirectory(pieces: TablePieces): Promise<BlockIndex> {
 
 async function readIndex(pieces: TablePieces, directory: BlockIndex, at: number) {
   return new BlockIndex().pointAt(await pieces.copyOf(INDEX, directory.extent(at)));
-}
-
-/** Whether the block lacks the key. A malformed block may have any key. */
-function isAbsentFrom(payload: Buffer, key: TableKey): boolean {
-  try {
-    return peekInBlock(payload, key, unusedSpan) === undefined;
-  } catch (error) {
-    if (hasCode(error, 'BAD_BYTES')) return false;
-    throw error;
-  }
 }

@@ -23,6 +23,7 @@ import {
 import { BlockCache } from './block-cache.ts';
 import { INDEX_BLOCKS } from './block-index.ts';
 import { hashOfTableKey } from './filter.ts';
+import type { Table } from './table-reader.ts';
 import { TableWriter } from './table-writer.ts';
 
 const SEQUENCE_MAX = 2 ** 51 - 1;
@@ -62,6 +63,13 @@ const tables = fc
 function sorted(entries: readonly TableEntry[]): TableEntry[] {
   const byKey = new Map(entries.map((e) => [e.key.toString('latin1'), e]));
   return [...byKey.values()].sort((a, b) => a.key.compare(b.key));
+}
+
+/** Resolves with the value that load() finds. */
+function load(table: Table, key: Buffer): Promise<string> {
+  return new Promise((resolve) => {
+    table.load({ key, hash: hashOfTableKey(key) }, false, (_, found) => resolve(`${found.view()}`));
+  });
 }
 
 /** Bytes that cannot be compressed. */
@@ -236,15 +244,11 @@ test('a lookup that waits for load() counts as one miss, and as no hit', async (
     return tests.open(1, cache);
   });
   const { key } = entries[0] as TableEntry;
-  await tests.run(() => new Promise((resolve) => table.load(key, hashOfTableKey(key), resolve)));
-  const counts = [1, 2].map(() => {
-    deepEqual(lookUp(table, key), entries[0]);
-    return [cache.stats().hits, cache.stats().misses];
-  });
-  deepEqual(counts, [
-    [0, 1],
-    [1, 1],
-  ]);
+  equal(await tests.run(() => load(table, key)), `${entries[0]?.value}`);
+  const countsOf = () => [cache.stats().hits, cache.stats().misses];
+  deepEqual(countsOf(), [0, 1]);
+  deepEqual(lookUp(table, key), entries[0]);
+  deepEqual(countsOf(), [1, 1]);
 });
 
 test('load() waits only for the first piece if the others are in the page cache', async (t) => {
@@ -258,8 +262,7 @@ test('load() waits only for the first piece if the others are in the page cache'
   tests.machine.directory.setPace({ memoryShare: 1 });
   const { mock } = t.mock.method(await table.open(), 'load');
   const { key } = entries[0] as TableEntry;
-  await tests.run(() => new Promise((resolve) => table.load(key, hashOfTableKey(key), resolve)));
-  deepEqual(lookUp(table, key), entries[0]);
+  equal(await tests.run(() => load(table, key)), `${entries[0]?.value}`);
   deepEqual([mock.callCount(), cache.stats().hits, cache.stats().misses], [1, 0, 1]);
 });
 

@@ -22,6 +22,7 @@
 
 import type { Host } from '../../../base/host/host.ts';
 import type { StoredIdentity } from '../files/identity-file.ts';
+import type { OpenFilesMax } from '../files/open-files.ts';
 import { temporaryNameOf } from '../files/whole-file.ts';
 import type { LogExpectation } from '../log/log-recovery.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
@@ -47,7 +48,7 @@ export interface RecoveredTables {
 export async function recoverTables(
   host: Pick<Host, 'disk' | 'log'>,
   cache: BlockCache,
-  openFilesMax?: number,
+  openFilesMax?: OpenFilesMax,
 ): Promise<RecoveredTables> {
   const names = await host.disk.list();
   const found = await readManifest(host.disk);

@@ -14,17 +14,18 @@
 // it finds an entry that is newer than everything in the lost table.
 
 import type { StoredSpan } from '../engine.ts';
-import type { Table } from '../sstable/table-reader.ts';
+import type { HashedKey, Loaded, LoadListener, Table } from '../sstable/table-reader.ts';
 import type { EntryKind, TableEntry, TableInfo, TableKey } from '../table-entry.ts';
 import { sortsAtOrBefore, TableLevels } from '../table-levels.ts';
 import type { ValueFiles } from '../values/value-files.ts';
+import { type LoadedEntries, LoadResult } from './loaded-entries.ts';
 
 type FoundEntry = TableEntry | undefined;
 
-export interface Lookup {
-  readonly key: TableKey;
-  /** The result of hashOfTableKey(key). */
-  readonly hash: number;
+const NO_TABLE = -1;
+const kept = new LoadResult();
+
+export interface Lookup extends HashedKey {
   /**
    * Entries up to this sequence number are ignored, and tables without newer entries are skipped.
    */
@@ -87,6 +88,12 @@ export interface TableInfos {
   readonly levels: TableLevels;
 }
 
+/** What all sets of an engine share. */
+export interface SharedBySets {
+  readonly values: ValueFiles;
+  readonly loaded: LoadedEntries;
+}
+
 export class TableSet {
   /** All tables, both intact and suspect. */
   readonly all: readonly LiveTable[];
@@ -102,13 +109,21 @@ export class TableSet {
   /** What the planners of compactions need to know of the tables. */
   readonly infos: TableInfos;
   readonly #byNumber = new Map<number, LiveTable>();
+  readonly #loaded: LoadedEntries;
+  readonly #id: number;
+  /** Number of sorted runs. Each level 0 table is a run, and so is each higher level. */
+  readonly #runCount: number;
+  /** The last lookup that peek() could not finish, with a copy of its key, and its run. */
+  #stopped: (Lookup & { readonly runIndex: number }) | undefined;
   #pins = 1;
 
   /**
    * The creator of the set holds the first pin. The tables that it shares with `previous` need not
    * be sorted again.
    */
-  constructor(tables: readonly LiveTable[], values: ValueFiles, previous?: TableSet) {
+  constructor(tables: readonly LiveTable[], { loaded, values }: SharedBySets, previous?: TableSet) {
+    this.#loaded = loaded;
+    this.#id = loaded.takeSetId();
     this.all = tables;
     this.values = values;
     this.sound = tables.filter(({ isSuspect }) => !isSuspect);
@@ -124,6 +139,7 @@ export class TableSet {
       const unchanged = previous?.levels[previous.infos.levels.levels.indexOf(level)];
       return unchanged ?? level.tables.map((info) => this.tableOf(info));
     });
+    this.#runCount = this.level0.length + this.levels.length;
     this.bytes = tables.reduce((sum, { info }) => sum + info.bytes, 0);
     for (const table of tables) table.enterSet();
   }
@@ -153,7 +169,9 @@ export class TableSet {
    * if corruption prevents determining the newest entry.
    */
   get(lookup: Lookup): FoundEntry | Promise<FoundEntry> {
-    const found = this.#searchLevels(lookup, 0);
+    const isKept =
+      this.#loaded.find(lookup.key, lookup.hash, kept) && this.#isCurrent(kept, lookup);
+    const found = isKept ? copyKept(lookup) : this.#searchLevels(lookup, 0);
     if (this.suspects.length === 0) return found;
     if (found instanceof Promise) return found.then((each) => this.#searchSuspects(lookup, each));
     return this.#searchSuspects(lookup, found);
@@ -163,36 +181,83 @@ export class TableSet {
    * Like get(), but never waits or starts a disk read. Returns the kind of the newest entry and
    * points `found` at its value, or returns `on-disk` if get() is required.
    */
-  peek({ key, hash, after }: Lookup, found: StoredSpan): EntryKind | 'on-disk' | undefined {
+  peek(lookup: Lookup, found: StoredSpan): EntryKind | 'on-disk' | undefined {
+    const { key, hash, after } = lookup;
     for (const table of this.suspects) {
       if (table.info.sequenceMax > after && table.covers(key)) return 'on-disk';
     }
-    const end = this.level0.length + this.levels.length;
-    for (let at = 0; at < end; at++) {
+    const isKept = this.#loaded.find(key, hash, kept);
+    if (isKept && this.#isCurrent(kept, lookup)) return peekKept(found);
+    for (let at = 0; at < this.#runCount; at++) {
       const table = this.#tableAt(at, key);
       if (table === undefined || table.info.sequenceMax <= after) continue;
-      const kind = (table.content as Table).peek(key, hash, found);
+      const kind =
+        isKept && kept.table === table.info.number
+          ? peekKept(found)
+          : (table.content as Table).peek(lookup, this.#isOldest(at), found);
+      if (kind === 'on-disk') this.#stopped = { key: Buffer.from(key), hash, after, runIndex: at };
       if (kind === 'on-disk' || (kind !== undefined && found.sequence > after)) return kind;
     }
     return undefined;
   }
 
   /**
-   * Loads the blocks that peek() needs, starting at the sorted run with index `runIndex`. Returns
-   * false, and does not call `onLoaded`, if no block has to be read.
+   * Reads what peek() needs, and keeps the result for it (loaded-entries.ts). Returns false, and
+   * does not call `onLoaded`, if nothing has to be read. The key is copied.
    */
-  load(lookup: Lookup, onLoaded: () => void, runIndex = 0): boolean {
-    const { key, hash, after } = lookup;
-    const end = this.level0.length + this.levels.length;
-    for (let at = runIndex; at < end; at++) {
-      const table = this.#tableAt(at, key);
-      if (table === undefined || table.info.sequenceMax <= after) continue;
-      const isAbsent = (table.content as Table).load(key, hash, (isFalsePositive) => {
-        if (!isFalsePositive || !this.load(lookup, onLoaded, at + 1)) onLoaded();
-      });
-      if (isAbsent !== true) return isAbsent === 'loading';
-    }
-    return false;
+  load({ key, hash, after }: Lookup, onLoaded: () => void): boolean {
+    const stopped = this.#stopped;
+    const resumes = stopped?.hash === hash && stopped.after === after && isSame(stopped.key, key);
+    const lookup = resumes ? stopped : { key: Buffer.from(key), hash, after, runIndex: 0 };
+    if (this.#loaded.find(key, hash, kept) && this.#isCurrent(kept, lookup)) return false;
+    let isWaiting = false;
+    let hasEnded = false;
+    let at = lookup.runIndex;
+    let tableNumber = NO_TABLE;
+    const end = (kind: Loaded, found?: StoredSpan) => {
+      hasEnded = true;
+      if (!isWaiting) return;
+      if (kind === 'unreadable') return onLoaded();
+      kept.pointAt(found?.bytes ?? lookup.key, found?.from, found?.length ?? 0);
+      kept.sequence = found?.sequence ?? 0;
+      kept.kind = kind;
+      kept.table = tableNumber;
+      kept.set = this.#id;
+      kept.after = after;
+      this.#loaded.keep(lookup.key, hash, kept, onLoaded);
+    };
+    const loadNext = (): void => {
+      while (at < this.#runCount) {
+        const runIndex = at++;
+        const table = this.#tableAt(runIndex, lookup.key);
+        if (table === undefined || table.info.sequenceMax <= after) continue;
+        tableNumber = table.info.number;
+        (table.content as Table).load(lookup, this.#isOldest(runIndex), onTableLoaded);
+        return;
+      }
+      end(undefined);
+    };
+    const onTableLoaded: LoadListener = (kind, found) => {
+      if (kind === 'unreadable' || (kind !== undefined && found.sequence > after)) {
+        end(kind, found);
+        return;
+      }
+      // A table with an ignored entry does not lack the key.
+      if (kind !== undefined) tableNumber = NO_TABLE;
+      loadNext();
+    };
+    loadNext();
+    isWaiting = !hasEnded;
+    return isWaiting;
+  }
+
+  /** Whether a kept result is the result of the whole lookup, and not only of its table. */
+  #isCurrent(result: LoadResult, { after }: Lookup): boolean {
+    return result.set === this.#id && result.after === after;
+  }
+
+  #isOldest(runIndex: number): boolean {
+    return runIndex === this.#runCount - 1;
   }
 
   #levelsAfter(previous: TableSet): TableLevels {
@@ -213,11 +278,10 @@ export class TableSet {
    */
   #searchLevels(lookup: Lookup, runIndex: number): FoundEntry | Promise<FoundEntry> {
     const { key, hash, after } = lookup;
-    const end = this.level0.length + this.levels.length;
-    for (let at = runIndex; at < end; at++) {
+    for (let at = runIndex; at < this.#runCount; at++) {
       const table = this.#tableAt(at, key);
       if (table === undefined || table.info.sequenceMax <= after) continue;
-      const found = (table.content as Table).get(key, hash);
+      const found = (table.content as Table).get(key, hash, this.#isOldest(at));
       if (found instanceof Promise) {
         return found.then((each) => {
           return isAfter(each, after) ? each : this.#searchLevels(lookup, at + 1);
@@ -228,10 +292,7 @@ export class TableSet {
     return undefined;
   }
 
-  /**
-   * Returns the table in the given sorted run that may contain the key. Each level 0 table is a
-   * run, and so is each higher level.
-   */
+  /** Returns the table in the given sorted run that may contain the key. */
   #tableAt(runIndex: number, key: TableKey): LiveTable | undefined {
     const { level0 } = this;
     const table =
@@ -259,6 +320,22 @@ export class TableSet {
     const results = candidates.map(async ({ content }) => (content as Table).get(key, hash));
     return Promise.all(results).then((all) => all.reduce(newer, found));
   }
+}
+
+/** Points `found` at the value of the kept result, and returns its kind. */
+function peekKept(found: StoredSpan): EntryKind | undefined {
+  found.pointAt(kept.bytes, kept.from, kept.length);
+  found.sequence = kept.sequence;
+  return kept.kind;
+}
+
+function copyKept({ key }: Lookup): FoundEntry {
+  const { kind, sequence } = kept;
+  return kind === undefined ? undefined : { key, kind, sequence, value: Buffer.from(kept.view()) };
+}
+
+function isSame(one: TableKey, other: TableKey): boolean {
+  return one.length === other.length && sortsAtOrBefore(one, other) && sortsAtOrBefore(other, one);
 }
 
 /** Returns the last table of a level whose first key is not greater than `key`. */

@@ -15,7 +15,7 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
 import { type DropMap, LiveDrops } from '../drop-map.ts';
 import type { CorruptRange } from '../engine.ts';
-import { OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
+import { OPEN_FILES_MAX, OpenFiles, type OpenFilesMax } from '../files/open-files.ts';
 import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import { Summary } from '../slot-summary.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
@@ -33,6 +33,7 @@ import { valuesName } from '../values/value-file.ts';
 import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
 import { sumBytesByFile } from '../values/value-pointer.ts';
 import { AbandonedSlots } from './abandoned-slots.ts';
+import { LoadedEntries } from './loaded-entries.ts';
 import {
   MANIFEST_NAME,
   type Manifest,
@@ -40,7 +41,7 @@ import {
   readManifest,
   writeManifest,
 } from './manifest.ts';
-import { LiveTable, TableSet } from './table-set.ts';
+import { LiveTable, type SharedBySets, TableSet } from './table-set.ts';
 
 /**
  * The last flushed sequence number, the log segment in which later writes begin, and the summary up
@@ -73,6 +74,7 @@ type StoreHost = Pick<Host, 'disk' | 'log'>;
 export class TableStore {
   readonly #host: StoreHost;
   readonly #resources: TableResources;
+  readonly #shared: SharedBySets;
   /** Called when a read finds corruption in a file. `why` is given if it cannot be opened. */
   onDamage: ((file: string, why?: string) => void) | undefined;
   readonly drops: LiveDrops;
@@ -101,7 +103,7 @@ export class TableStore {
     cache: BlockCache,
     manifest: Manifest,
     nextTable: number,
-    openFilesMax = OPEN_FILES_MAX,
+    openFilesMax: OpenFilesMax = OPEN_FILES_MAX,
   ) {
     this.#host = host;
     const files = new OpenFiles(host.disk, openFilesMax);
@@ -112,7 +114,8 @@ export class TableStore {
     this.#nextTable = nextTable;
     this.findings = new DamageFindings(host.log);
     this.values = new ValueFiles(host, this.findings, files);
-    this.#set = new TableSet([], this.values);
+    this.#shared = { values: this.values, loaded: new LoadedEntries(cache.bytesMax) };
+    this.#set = new TableSet([], this.#shared);
   }
 
   /**
@@ -135,7 +138,7 @@ export class TableStore {
       const why = 'it was found to be damaged before the start';
       this.findings.record({ file: tableName(listed.info.number), why, foundBy: 'open' });
     }
-    this.#set = new TableSet(tables, this.values);
+    this.#set = new TableSet(tables, this.#shared);
   }
 
   /** The manifest that was last made durable. */
@@ -372,7 +375,7 @@ export class TableStore {
     }
     const { lifted = [] } = change;
     for (const info of lifted) before.tableOf(info).info = { ...info, level: info.level - 1 };
-    const set = new TableSet([...kept, ...added], this.values, before);
+    const set = new TableSet([...kept, ...added], this.#shared, before);
     const manifest = this.#manifestOf(set, change);
     try {
       await writeManifest(this.#host.disk, manifest);
@@ -420,7 +423,8 @@ export class TableStore {
         );
         opened.push(table);
         if (damage !== undefined) throw damage;
-        await (table.content as Table).preload();
+        const oldestLevel = this.#set.infos.levels.levels.at(-1)?.level ?? 1;
+        await (table.content as Table).preload(info.level >= oldestLevel);
       }
       return opened;
     } catch (error) {
