@@ -110,6 +110,11 @@ export interface Disk {
   /** Returns the free and total space of the directory's file system. */
   space(): Promise<DiskSpace>;
   /**
+   * Whether reads of readLater() are waiting, although the device has not taken `limitMs` for any
+   * of them: they only queue for a healthy disk. A disk without a queue lacks this method.
+   */
+  isKeepingUp?(limitMs: number): boolean;
+  /**
    * Locks the directory until `release()` or the end of this process. Rejects with DIRECTORY_LOCKED
    * if another process has the lock.
    */

@@ -1,6 +1,7 @@
 // Waits until the keys of a batch are loaded from disk, so that the batch can go on with
 // Engine.peek(). All keys are read concurrently and share one promise. The wait is short if the
 // disk is slow: the keys that are still missing then leave the batch, and the others do not wait.
+// Keys that only queue behind other reads of a healthy disk are waited for.
 
 import type { Clock } from '../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -15,6 +16,14 @@ export const DISK_SLOW_MS = 30;
 interface LoadContext {
   readonly clock: Clock;
   readonly engine: NodeEngine;
+}
+
+/** The longest wait in the queue of a healthy disk. Other replicas may be less busy. */
+export const DISK_QUEUE_MS_MAX = 500;
+
+/** Whether a read that has waited since `startMs` should wait for another DISK_SLOW_MS. */
+export function isOnlyQueued({ clock, engine }: LoadContext, startMs: number): boolean {
+  return engine.isDiskKeepingUp(DISK_SLOW_MS) && clock.monotonicMs() - startMs < DISK_QUEUE_MS_MAX;
 }
 
 export class KeyLoads {
@@ -48,7 +57,7 @@ export class KeyLoads {
     void work.then((result) => this.#endAfter(() => onDone(result)));
   }
 
-  /** Resolves when all keys are loaded, or after `limitMs`. */
+  /** Resolves when all keys are loaded, or after `limitMs` unless they only queue. */
   whenLoaded(limitMs = DISK_SLOW_MS): Promise<void> {
     if (this.#pendingCount === 0) return Promise.resolve();
     return new Promise((resolve) => {
@@ -57,7 +66,13 @@ export class KeyLoads {
         timer.cancel();
         resolve();
       };
-      const timer = this.#context.clock.after(limitMs, end);
+      const { clock } = this.#context;
+      const startMs = clock.monotonicMs();
+      const check = () => {
+        if (isOnlyQueued(this.#context, startMs)) timer = clock.after(DISK_SLOW_MS, check);
+        else end();
+      };
+      let timer = clock.after(limitMs, check);
       this.#waiting.add(end);
     });
   }

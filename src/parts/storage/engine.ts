@@ -168,6 +168,8 @@ export interface Engine extends Reader {
    * and also if a read fails. If peek() then still returns 'on-disk', the caller must use get().
    */
   load(key: KeySpan, onLoaded: () => void): boolean;
+  /** Whether loads only queue for a healthy disk; see Disk.isKeepingUp(). */
+  isDiskKeepingUp(limitMs: number): boolean;
   /**
    * Fast path for one put or removal whose key and value are spans of larger buffers; both are
    * copied. `time` is as in write(). Returns the sequence of the write. Returns 0 and changes

@@ -63,7 +63,7 @@ import { Scrubber } from './scrub/scrubber.ts';
 import type { SpaceWatch } from './space-watch.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
 import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts';
-import type { TableSet } from './tables/table-set.ts';
+import { tableMemoryOf, tableStats } from './tables/table-stats.ts';
 import type { TableStore } from './tables/table-store.ts';
 import { EngineTransfers } from './transfer/engine-transfers.ts';
 import { type Pressure, pressureOf } from './write-pressure.ts';
@@ -405,6 +405,10 @@ export class LogStructuredEngine implements Engine {
 
   load(key: KeySpan, onLoaded: () => void): boolean {
     return this.#view.load(key, onLoaded);
+  }
+
+  isDiskKeepingUp(limitMs: number): boolean {
+    return this.#host.disk.isKeepingUp?.(limitMs) ?? false;
   }
 
   scan(range: ScanRange, limits: ScanLimits): ScanPortion | Promise<ScanPortion> {
@@ -772,29 +776,4 @@ class PinnedSnapshot implements Snapshot {
     this.#isReleased = true;
     this.#view.unpin();
   }
-}
-
-function tableStats(
-  set: TableSet,
-): Pick<EngineStats, 'tablesPerLevel' | 'tableBytes' | 'liveBytes' | 'tableMemoryBytes'> {
-  const tablesPerLevel: number[] = [];
-  const bytesPerLevel: number[] = [];
-  for (const { info } of set.all) {
-    for (let level = tablesPerLevel.length; level <= info.level; level++) {
-      tablesPerLevel.push(0);
-      bytesPerLevel.push(0);
-    }
-    tablesPerLevel[info.level] = (tablesPerLevel[info.level] as number) + 1;
-    bytesPerLevel[info.level] = (bytesPerLevel[info.level] as number) + info.bytes;
-  }
-  const tableBytes = bytesPerLevel.reduce((sum, bytes) => sum + bytes, 0);
-  // The last level holds each key once, and usually it holds most keys.
-  const liveBytes = bytesPerLevel.length > 1 ? Math.max(...bytesPerLevel) : tableBytes;
-  return { tablesPerLevel, tableBytes, liveBytes, tableMemoryBytes: tableMemoryOf(set) };
-}
-
-function tableMemoryOf(set: TableSet): number {
-  let bytes = 0;
-  for (const { content } of set.all) if (!(content instanceof Error)) bytes += content.memoryBytes;
-  return bytes;
 }

@@ -6,7 +6,7 @@ import { hostname } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { openExistingNodeDisk, openNodeDisk } from '../../base/host/disk/node-disk.ts';
-import { findReadFallback } from '../../base/host/disk/read-fallback.ts';
+import { findReadPath } from '../../base/host/disk/read-path.ts';
 import { chargedHeapBytes } from '../../base/host/heap-governor.ts';
 import type { Disk, Host } from '../../base/host/host.ts';
 import { withCheapReads } from '../../base/host/network/cheap-sockets.ts';
@@ -339,9 +339,8 @@ export class NodeProcess implements LinkedNode {
   async #inspectDirectory(): Promise<void> {
     const { dataDirectory, member } = this.#config;
     await makePrivate(dataDirectory, this.#log);
-    const fallback = await findReadFallback(dataDirectory);
-    if (fallback !== undefined)
-      this.#log.info('reads from disk take a slower path', { ...fallback });
+    const path = await findReadPath(dataDirectory);
+    if (path.way !== 'batched') this.#log.info('reads from disk take a slower path', { ...path });
     this.#listSetAside = await watchSetAside(dataDirectory, member.name);
     for (const condition of this.#listSetAside()) {
       this.#log.warn('data set aside', { why: formatCondition(condition) });

@@ -6,12 +6,15 @@
 
 import { constants, read, readSync, write } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
+import { crc32 } from '../../checksum.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { SerialQueue } from '../../serial-queue.ts';
 import { noteTraffic } from '../heap-governor.ts';
 import type { DiskFile, ReadListener } from '../host.ts';
+import { openDirect } from './direct-reads.ts';
 import type { PageCache } from './page-cache.ts';
 import type { QueuedFile, ReadQueue } from './read-queue.ts';
+import type { RecentMisses } from './recent-misses.ts';
 
 export interface OpenedFile {
   readonly name: string;
@@ -27,7 +30,17 @@ export interface DiskReads {
   readonly pageCache: PageCache | undefined;
   readonly inline: InlineReads;
   readonly queue: ReadQueue;
+  /** Undefined if all reads go through the page cache. */
+  readonly misses: RecentMisses | undefined;
+  /**
+   * Number of coming reads that first ask whether their bytes are in the page cache. An attempt to
+   * read them would save that system call, but would fetch missing bytes into the page cache.
+   */
+  cautiousReads: number;
 }
+
+/** While misses are rarer than one in this many reads, they go through the page cache. */
+const CAUTIOUS_READS = 256;
 
 export class NodeDiskFile implements DiskFile, QueuedFile {
   readonly name: string;
@@ -38,6 +51,12 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
   /** The handle for durable writes, opened by the first writeThrough(). */
   #through: FileHandle | undefined;
   #openingThrough: Promise<FileHandle> | undefined;
+  /** The handle for direct reads, opened after the first miss of the page cache. */
+  #direct: FileHandle | undefined;
+  #openingDirect: Promise<void> | undefined;
+  #nameHash = 0;
+  /** The offset of the bytes that readNow() has just not found in the page cache, or -1. */
+  #missedOffset = -1;
   /** Serializes appends and truncations. */
   readonly #changes = new SerialQueue();
 
@@ -81,20 +100,32 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
 
   readNow(into: Buffer, offset: number): number | undefined {
     noteTraffic(into.length);
-    const { inline, pageCache, queue } = this.#reads;
+    const { inline, pageCache } = this.#reads;
     if (pageCache !== undefined) {
       if (into.length > SYNC_READ_BYTES_MAX) return undefined;
       const length = Math.max(0, Math.min(into.length, this.#size - offset));
-      // An attempt that fails starts a read from the device, so it needs room in the queue.
-      if (queue.isFull && !this.isCached(offset, length)) return undefined;
       const target = length === into.length ? into : into.subarray(0, length);
-      return this.readCached(target, offset) ? length : undefined;
+      return this.#tryPageCache(target, offset) ? length : undefined;
     }
     const fromMs = performance.now();
     if (!inline.allows(fromMs, into.length)) return undefined;
     const length = this.readBlocking(into, offset);
     inline.recordRead(fromMs, performance.now());
     return length;
+  }
+
+  #tryPageCache(into: Buffer, offset: number): boolean {
+    const reads = this.#reads;
+    this.#missedOffset = -1;
+    // An attempt that fails starts a read from the device, so it needs room in the queue.
+    const asks = reads.cautiousReads > 0 || reads.queue.isFull;
+    if (asks && !this.isCached(offset, into.length)) this.#missedOffset = offset;
+    else if (this.readCached(into, offset)) {
+      if (reads.cautiousReads > 0) reads.cautiousReads -= 1;
+      return true;
+    }
+    if (reads.misses !== undefined) reads.cautiousReads = CAUTIOUS_READS;
+    return false;
   }
 
   readBlocking(into: Buffer, offset: number): number {
@@ -117,11 +148,23 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
   }
 
   isCached(offset: number, length: number): boolean {
+    if (offset === this.#missedOffset) return false;
     return this.#reads.pageCache?.has(this.#handle.fd, offset, length) ?? false;
   }
 
   readCached(into: Buffer, offset: number): boolean {
     return this.#reads.pageCache?.read(this.#handle.fd, into, offset) ?? false;
+  }
+
+  takeDirectDescriptor(offset: number): number | undefined {
+    const { misses } = this.#reads;
+    if (misses === undefined) return undefined;
+    this.#openingDirect ??= openDirect(this.#handle.fd).then((handle) => {
+      this.#direct = handle;
+      this.#nameHash = crc32(Buffer.from(this.name));
+    });
+    if (this.#direct === undefined || misses.note(this.#nameHash, offset)) return undefined;
+    return this.#direct.fd;
   }
 
   prefetch(offset: number, length: number): void {
@@ -177,6 +220,7 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
 
   async close(): Promise<void> {
     try {
+      await this.#openingDirect?.then(() => this.#direct?.close());
       await this.#openingThrough?.then((through) => through.close());
       await this.#handle.close();
     } catch (error) {

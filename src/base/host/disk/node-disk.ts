@@ -20,15 +20,18 @@ import {
   statfs,
   writeFile,
 } from 'node:fs/promises';
-import { hostname } from 'node:os';
+import { hostname, totalmem } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { assert } from '../../assert.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../host.ts';
+import { DIRECT_READS_LIMIT_MIN, readOpenFileLimit } from '../open-file-limit.ts';
+import { openAioContext } from './direct-reads.ts';
 import { type FileLock, isDamagedLockError, tryLockFile } from './file-lock.ts';
 import { type DiskReads, diskError, errnoOf, InlineReads, NodeDiskFile } from './node-disk-file.ts';
 import { openPageCache } from './page-cache.ts';
 import { ReadQueue } from './read-queue.ts';
+import { RecentMisses } from './recent-misses.ts';
 
 /** Errors of file systems and platforms that cannot sync a directory. */
 const DIRECTORY_SYNC_UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'EISDIR', 'ENOTSUP']);
@@ -157,6 +160,10 @@ class NodeDisk implements Disk {
     });
   }
 
+  isKeepingUp(limitMs: number): boolean {
+    return this.#reads?.queue.isKeepingUp(limitMs) ?? false;
+  }
+
   lock(): Promise<DiskLock> {
     return lockDirectory(this.#directory);
   }
@@ -174,7 +181,15 @@ class NodeDisk implements Disk {
   #createReads(fd: number): DiskReads {
     const opened = openPageCache();
     const pageCache = opened?.supports(fd) ? opened : undefined;
-    return { pageCache, inline: this.#inlineReads, queue: new ReadQueue(pageCache !== undefined) };
+    const mayBatch = pageCache?.knowsPages(fd) && readOpenFileLimit() >= DIRECT_READS_LIMIT_MIN;
+    const memoryBytes = Math.min(process.constrainedMemory() || totalmem(), totalmem());
+    return {
+      pageCache,
+      inline: this.#inlineReads,
+      queue: new ReadQueue({ hasPageCache: pageCache !== undefined, openAioContext }),
+      misses: mayBatch ? new RecentMisses(memoryBytes) : undefined,
+      cautiousReads: 0,
+    };
   }
 
   #path(name: string): string {

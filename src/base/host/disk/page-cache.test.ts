@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { openPageCache } from './page-cache.ts';
-import { findReadFallback } from './read-fallback.ts';
+import { findReadPath } from './read-path.ts';
 
 test('cached bytes are read, and a short or failed read is declined', async (t) => {
   const pageCache = openPageCache();
@@ -22,9 +22,8 @@ test('cached bytes are read, and a short or failed read is declined', async (t) 
   equal(pageCache.read(file.fd, memory, 2), false);
   equal(pageCache.read(-1, memory, 0), false);
   equal(pageCache.supports(-1), false);
-  const fallback = await findReadFallback(directory);
-  equal(fallback === undefined, isRead);
-  match((await findReadFallback('/proc/self'))?.why ?? '', /file system/);
+  equal((await findReadPath(directory)).way !== 'thread-pool', isRead);
+  match(JSON.stringify(await findReadPath('/proc/self')), /thread-pool.*file system/);
   // A hole has no pages until it is read.
   await file.truncate(1 << 20);
   equal(pageCache.has(file.fd, 1 << 19, 3), false);

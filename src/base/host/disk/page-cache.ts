@@ -4,7 +4,7 @@
 // whether a read will wait (InlineReads in node-disk-file.ts).
 
 import { readFileSync } from 'node:fs';
-import { isMainThread } from 'node:worker_threads';
+import { loadFfi } from './ffi.ts';
 
 export interface PageCache {
   /**
@@ -21,6 +21,8 @@ export interface PageCache {
   has(fd: number, offset: number, length: number): boolean;
   /** Whether the file system of the file supports read(). */
   supports(fd: number): boolean;
+  /** Whether has() works for the file. */
+  knowsPages(fd: number): boolean;
 }
 
 const RWF_NOWAIT = 8;
@@ -36,24 +38,11 @@ const FUNCTIONS = {
   getpagesize: { arguments: [], return: 'int32' },
 } as const;
 
-type NativeFunction = (...args: readonly (number | bigint)[]) => number | bigint;
-
-/** The part of node:ffi that this file uses. */
-interface Ffi {
-  dlopen(
-    library: null,
-    signatures: typeof FUNCTIONS,
-  ): { readonly functions: Record<keyof typeof FUNCTIONS, NativeFunction> };
-  getRawPointer(memory: ArrayBuffer | Buffer): bigint;
-}
-
 let opened: { readonly pageCache: PageCache | undefined } | undefined;
 
 /** Returns undefined if the system lacks the calls, and on other threads, which may wait. */
 export function openPageCache(): PageCache | undefined {
-  // The constants and the layout of an iovec in this file are those of these two architectures.
-  const isKnown = process.platform === 'linux' && ['x64', 'arm64'].includes(process.arch);
-  opened ??= { pageCache: isKnown && isMainThread ? bindFunctions() : undefined };
+  opened ??= { pageCache: bindFunctions() };
   return opened.pageCache;
 }
 
@@ -76,16 +65,21 @@ function bindFunctions(): PageCache | undefined {
     const status = new BigUint64Array(new ArrayBuffer(56));
     const rangeAddress = ffi.getRawPointer(status.buffer);
     const pageBytes = Number(functions.getpagesize());
-    const has = (fd: number, offset: number, length: number) => {
+    const countsAddress = rangeAddress + 16n;
+    const mayAsk = !mayBeKilledForNewCalls();
+    const ask = (fd: number, offset: number, length: number) => {
+      if (!mayAsk) return false;
       status[0] = BigInt(offset);
       status[1] = BigInt(length);
-      const countsAddress = rangeAddress + 16n;
       const result = functions.syscall(SYS_CACHESTAT, BigInt(fd), rangeAddress, countsAddress, 0n);
-      const pages = Math.ceil((offset + length) / pageBytes) - Math.floor(offset / pageBytes);
-      return Number(result) === 0 && Number(status[2]) >= pages;
+      return Number(result) === 0;
     };
     return {
-      has: mayBeKilledForNewCalls() ? () => false : has,
+      has(fd, offset, length) {
+        const pages = Math.ceil((offset + length) / pageBytes) - Math.floor(offset / pageBytes);
+        return ask(fd, offset, length) && Number(status[2]) >= pages;
+      },
+      knowsPages: (fd) => ask(fd, 0, 1),
       read: (fd, into, offset) => read(fd, into, offset) === into.length,
       prefetch(fd, offset, length) {
         functions.posix_fadvise(fd, BigInt(offset), BigInt(length), POSIX_FADV_WILLNEED);
@@ -105,16 +99,5 @@ function mayBeKilledForNewCalls(): boolean {
     return !/^Seccomp:\s+0$/m.test(readFileSync('/proc/self/status', 'latin1'));
   } catch {
     return true;
-  }
-}
-
-/** Loads node:ffi, if this version of Node.js has it, without its warning about being new. */
-function loadFfi(): Ffi | undefined {
-  const { emitWarning } = process;
-  process.emitWarning = () => undefined;
-  try {
-    return process.getBuiltinModule('node:ffi') as Ffi | undefined;
-  } finally {
-    process.emitWarning = emitWarning;
   }
 }

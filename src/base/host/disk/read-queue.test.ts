@@ -23,6 +23,10 @@ class ManualDevice implements QueuedFile {
     return this.#cached.has(offset);
   }
 
+  takeDirectDescriptor(): undefined {
+    return undefined;
+  }
+
   read(offset: number): Promise<Buffer> {
     const call = Promise.withResolvers<Buffer>();
     this.poolCalls.set(offset, call);
@@ -54,7 +58,7 @@ async function until(isDone: () => boolean): Promise<void> {
 
 test('the reads of a tick share a pool call, and a bounded number is in flight', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
-  const [device, queue] = [new ManualDevice(), new ReadQueue(true)];
+  const [device, queue] = [new ManualDevice(), new ReadQueue({ hasPageCache: true })];
   const offsets = device.request(queue, 3 * IN_FLIGHT_MAX);
   await nextTick();
   for (let round = 1; round <= 3; round++) {
@@ -70,7 +74,7 @@ test('the reads of a tick share a pool call, and a bounded number is in flight',
 
 test('a read from the page cache does not wait for room in flight', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
-  const [device, queue] = [new ManualDevice(), new ReadQueue(true)];
+  const [device, queue] = [new ManualDevice(), new ReadQueue({ hasPageCache: true })];
   const cached = 2 * IN_FLIGHT_MAX;
   device.complete([cached]);
   device.request(queue, 3 * IN_FLIGHT_MAX);
@@ -79,7 +83,7 @@ test('a read from the page cache does not wait for room in flight', async (t) =>
 });
 
 test('a slow read delays no other read, and a failed read reports its error', async () => {
-  const [device, queue] = [new ManualDevice(), new ReadQueue(true)];
+  const [device, queue] = [new ManualDevice(), new ReadQueue({ hasPageCache: true })];
   const offsets = device.request(queue, 20);
   await until(() => device.poolCalls.size === 2);
   device.complete(offsets.slice(3));
@@ -94,7 +98,7 @@ test('a slow read delays no other read, and a failed read reports its error', as
 });
 
 test('without the page cache, a bounded number of reads uses the pool', async () => {
-  const [device, queue] = [new ManualDevice(), new ReadQueue(false)];
+  const [device, queue] = [new ManualDevice(), new ReadQueue({ hasPageCache: false })];
   const offsets = device.request(queue, 40);
   await nextTick();
   equal(device.poolCalls.size, 16);

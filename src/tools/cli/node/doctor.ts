@@ -6,7 +6,7 @@ import { basename, join } from 'node:path';
 import type { Command } from 'commander';
 import { badOption } from '../../../base/errors.ts';
 import { LOCK_FILE_NAME, openNodeDisk } from '../../../base/host/disk/node-disk.ts';
-import { findReadFallback, type ReadFallback } from '../../../base/host/disk/read-fallback.ts';
+import { probeReadPath, type ReadPath } from '../../../base/host/disk/read-path.ts';
 import { silentLog } from '../../../base/host/node-log.ts';
 import {
   checkDirectory,
@@ -36,7 +36,9 @@ The node must be stopped: the directory is locked while it is read. Every block 
 takes as long as reading all of its files. Exit code 0: sound; 1: damaged or unreadable.`;
 
 interface DoctorReport extends DirectoryReport {
-  readonly readFallback: ReadFallback | undefined;
+  readonly readPath: ReadPath;
+  /** The reason and the fix of `readPath`, if a read from the disk may block the node. */
+  readonly readFallback: { readonly why: string; readonly fix: string } | undefined;
 }
 
 interface DoctorFlags {
@@ -50,8 +52,10 @@ export function defineDoctor(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (directory: string, flags: DoctorFlags) => {
       const report = await examine(directory);
-      const readFallback = await findReadFallback(directory);
-      printOutput(flags, { ...report, readFallback }, formatReport);
+      const readPath = await probeReadPath(directory);
+      const readFallback =
+        readPath.way === 'thread-pool' ? { why: readPath.why, fix: readPath.fix } : undefined;
+      printOutput(flags, { ...report, readPath, readFallback }, formatReport);
       if (!report.isSound) process.exitCode = EXIT.failed;
     });
 }
@@ -96,18 +100,22 @@ async function examineProcess(directory: string): Promise<DirectoryReport> {
   return checkDirectory({ disk: await openNodeDisk(directory), log: silentLog });
 }
 
-function formatReport({ findings, isSound, readFallback }: DoctorReport): string {
+function formatReport({ findings, isSound, readPath }: DoctorReport): string {
   const width = Math.max(0, ...findings.map(({ file }) => file.length));
   const lines = findings.map((finding) => formatFinding(finding, width));
-  if (readFallback !== undefined) {
-    lines.push(`Reads from disk take a slower path: ${readFallback.why}.`, readFallback.fix);
-  }
+  lines.push(...formatReadPath(readPath));
   const damaged = findings.filter(({ verdict }) => verdict === 'damaged').length;
   const { stdout } = process;
   const verdict = isSound
     ? styled('green', 'Sound: a restart will recover every acknowledged write.', stdout)
     : styled('red', `Damaged: ${damaged} of ${findings.length} findings. ${ADVICE}`, stdout);
   return [...lines, verdict].join('\n');
+}
+
+function formatReadPath(path: ReadPath): string[] {
+  if (path.way === 'batched') return ['Reads from disk are batched, and bypass the page cache.'];
+  const way = path.way === 'page-cache' ? 'one by one through the page cache' : 'the thread pool';
+  return [`Reads from disk take a slower path, ${way}: ${path.why}.`, path.fix];
 }
 
 const ADVICE =

@@ -13,7 +13,7 @@
 import { assert } from '../../../../base/assert.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
 import type { Stored } from '../../../../parts/storage/engine-key.ts';
-import { DISK_SLOW_MS } from '../../../local-data/key-loads.ts';
+import { DISK_SLOW_MS, isOnlyQueued } from '../../../local-data/key-loads.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
 import type { PendingWrite } from '../../quorum/deadline-sweep.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';
@@ -34,10 +34,11 @@ type State =
 export class DeferredRead implements PendingWrite {
   readonly key = new KeySpan();
   readonly read: ClientRead;
-  readonly deadlineMs: number;
+  deadlineMs: number;
   /** The object that was read from a value file. */
   large: Stored | undefined;
   readonly #dependencies: DeferredReadDependencies;
+  readonly #startMs: number;
   #state: State = 'new';
 
   constructor(dependencies: DeferredReadDependencies, key: KeySpan, replies: PreparedReplies) {
@@ -45,6 +46,7 @@ export class DeferredRead implements PendingWrite {
     this.#dependencies = dependencies;
     this.key.of({ keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) });
     this.read = new ClientRead(dependencies.meters, replies, startMs);
+    this.#startMs = startMs;
     this.deadlineMs = startMs + DISK_SLOW_MS;
   }
 
@@ -59,7 +61,7 @@ export class DeferredRead implements PendingWrite {
   async awaitValue(reading: Promise<Stored | undefined>): Promise<void> {
     if (this.#state === 'new') this.#wait();
     this.large = await reading.catch(() => undefined);
-    if (this.large === undefined) this.giveUp();
+    if (this.large === undefined) this.#fallBack();
     else this.#resume();
   }
 
@@ -70,8 +72,17 @@ export class DeferredRead implements PendingWrite {
     return this.read;
   }
 
-  /** Has the coordinator read the key individually. It can do without a slow or failing disk. */
+  /** Called after the deadline. A read that only queues for a healthy disk gets a later deadline. */
   giveUp(): void {
+    const { context, coordinator } = this.#dependencies;
+    if (isOnlyQueued(context, this.#startMs)) {
+      this.deadlineMs = context.clock.monotonicMs() + DISK_SLOW_MS;
+      coordinator.ownDisk.add(this);
+    } else this.#fallBack();
+  }
+
+  /** Has the coordinator read the key individually. It can do without a slow or failing disk. */
+  #fallBack(): void {
     if (this.#hasEnded()) return;
     const sequence = this.#dependencies.context.engine.lastSequence();
     const options = { key: this.key, reason: 'key', sequence, mayBeLarge: true } as const;
@@ -93,11 +104,11 @@ export class DeferredRead implements PendingWrite {
   #resume(): void {
     if (this.#hasEnded()) return;
     try {
-      if (!this.#dependencies.readAgain(this)) this.giveUp();
+      if (!this.#dependencies.readAgain(this)) this.#fallBack();
     } catch (error) {
       if (this.#hasEnded()) throw error;
       // The coordinator reports the error, for example that the keyspace was dropped.
-      this.giveUp();
+      this.#fallBack();
     }
   }
 }

@@ -1,0 +1,77 @@
+// Finds out how the files of a data directory are read from the device, for the log and for
+// `kvorum doctor`. It tries each way on a file of the directory.
+
+import { type FileHandle, open, readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { DIRECT_READS_LIMIT_MIN, RAISE_LIMIT_FIX, readOpenFileLimit } from '../open-file-limit.ts';
+import { openAioContext, openDirect } from './direct-reads.ts';
+import { LOCK_FILE_NAME } from './node-disk.ts';
+import { openPageCache } from './page-cache.ts';
+
+export type ReadPath =
+  /** Reads from the device are batched (direct-reads.ts). */
+  | { readonly way: 'batched' }
+  /** Each read is started by itself, through the page cache or on the thread pool. */
+  | { readonly way: 'page-cache' | 'thread-pool'; readonly why: string; readonly fix: string };
+
+const IF_LARGE = 'If the data outgrows the memory,';
+const USE_EXT4 = `${IF_LARGE} put it on a volume with ext4 or XFS.`;
+
+/** Without a file in the directory, the result is what the system allows on ext4. */
+export async function findReadPath(directory: string): Promise<ReadPath> {
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
+  // Closing the lock file would release the lock of this process.
+  const entry = entries.find((each) => each.isFile() && each.name !== LOCK_FILE_NAME);
+  const file = entry && (await open(join(directory, entry.name)).catch(() => undefined));
+  try {
+    return findUncachedPath(file) ?? (await findUnbatchedPath(file)) ?? { way: 'batched' };
+  } finally {
+    await file?.close();
+  }
+}
+
+/** Like findReadPath(), and also asks for a context for batches, which takes up to 50 ms. */
+export async function probeReadPath(directory: string): Promise<ReadPath> {
+  const path = await findReadPath(directory);
+  if (path.way !== 'batched') return path;
+  const context = openAioContext(1);
+  context?.close();
+  if (context !== undefined) return path;
+  return {
+    way: 'page-cache',
+    why: 'the system refuses io_setup()',
+    fix: `${IF_LARGE} allow that call in the seccomp profile, or raise fs.aio-max-nr.`,
+  };
+}
+
+function findUncachedPath(file: FileHandle | undefined): ReadPath | undefined {
+  const pageCache = openPageCache();
+  if (pageCache === undefined) {
+    const { arch, platform, version } = process;
+    return {
+      way: 'thread-pool',
+      why: `Node.js ${version} on ${platform} ${arch} cannot call preadv2() through node:ffi`,
+      fix: `${IF_LARGE} use Node.js 26.10 or newer on Linux (x64 or arm64).`,
+    };
+  }
+  if (file === undefined || pageCache.supports(file.fd)) return undefined;
+  const why = 'the file system of the data directory does not support RWF_NOWAIT';
+  return { way: 'thread-pool', why, fix: USE_EXT4 };
+}
+
+async function findUnbatchedPath(file: FileHandle | undefined): Promise<ReadPath | undefined> {
+  const way = 'page-cache';
+  if (readOpenFileLimit() < DIRECT_READS_LIMIT_MIN) {
+    const why = `batches need a limit of at least ${DIRECT_READS_LIMIT_MIN} open files`;
+    return { way, why, fix: RAISE_LIMIT_FIX };
+  }
+  if (file === undefined) return undefined;
+  if (!openPageCache()?.knowsPages(file.fd)) {
+    const fix = `${IF_LARGE} use Linux 6.5 or newer, without a seccomp filter against that call.`;
+    return { way, why: 'cachestat() is not available', fix };
+  }
+  const direct = await openDirect(file.fd);
+  await direct?.close();
+  if (direct !== undefined) return undefined;
+  return { way, why: 'the files cannot be opened with O_DIRECT', fix: USE_EXT4 };
+}
