@@ -8,40 +8,16 @@
 export const OWN_RELEASE = 7;
 
 /** The oldest release that can share a cluster with this release. */
-export const OLDEST_RELEASE = 5;
+export const OLDEST_RELEASE = 6;
 
 /** Stands for 0.3.0 and earlier releases, whose frames and topologies name no release. */
 export const UNNUMBERED_RELEASE = 3;
-
-/** The first release in which all replicas report an expiry (expiry/expiry-reporters.ts). */
-export const EXPIRY_QUORUM_RELEASE = 6;
-
-/** The first release that reports its disk for a plan (control/members/disk-survey.ts). */
-export const DISK_SURVEY_RELEASE = 6;
-
-/** The first release that names the channels of lost messages (services/pubsub/topics.ts). */
-export const CHANNEL_TOPICS_RELEASE = 6;
-
-/** The first release whose moved nodes go on without the members that have kept their addresses. */
-export const MOVED_MAJORITY_RELEASE = 6;
-
-/** The first release that sends tables from a full disk (replication/transfer/table-sender.ts). */
-export const FULL_SENDERS_RELEASE = 6;
-
-/** The first release that counts large values in their own range (transfer/table-share.ts). */
-export const RANGE_BYTES_RELEASE = 6;
-
-/** The first release whose cancellations end without a replica (topology/missing-replicas.ts). */
-export const MISSING_REPLICAS_RELEASE = 6;
 
 /** The first release whose topology has search indexes (topology/index-records.ts). */
 export const SEARCH_RELEASE = 6;
 
 /** The first release that stores JSON documents (base/data-types.ts). */
 export const JSON_RELEASE = 6;
-
-/** The first release that loads imports and restores as tables (keyspace/load/). */
-export const LOAD_RELEASE = 6;
 
 /** The first release that reports the deletes since a restore (keyspace/load/deleted-slots.ts). */
 export const RESTORE_SURVEY_RELEASE = 7;

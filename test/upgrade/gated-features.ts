@@ -1,12 +1,11 @@
 // Checks the features whose data or messages the previous release cannot read. They stay off with a
 // reason while any member runs that release, and work once all members have been upgraded.
 
-import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import {
-  PROGRAM,
   type RunningCluster,
   type RunningNode,
   runKvorum,
@@ -16,14 +15,15 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { call } from '../support/sample-collections.ts';
 import { until } from '../support/until.ts';
 
-/** A load needs an empty keyspace, so each import has its own. */
-const IMPORTED_BEFORE = { database: 12, name: 'imported-before' };
-const IMPORTED_AFTER = { database: 13, name: 'imported-after' };
-export const GATED_KEYSPACES = [IMPORTED_BEFORE, IMPORTED_AFTER]
-  .map(({ database, name }) => `[[keyspaces]]\nnumber = ${database}\nname = "${name}"\n`)
-  .join('');
+/** A load needs an empty keyspace. */
+const IMPORTED = { database: 12, name: 'imported' };
+export const GATED_KEYSPACES = `[[keyspaces]]
+number = ${IMPORTED.database}
+name = "${IMPORTED.name}"
+`;
 
-const REFUSAL = /needs? release 0\.6\.0 on all nodes.*NOT_UPGRADED/;
+const MERGED_DATABASE = '13';
+const CREATE_MERGED = `keyspace create merged --number ${MERGED_DATABASE} --preset active-active`;
 const DOCUMENT = '{"tag":"new","n":9007199254740993}';
 const SET_DOCUMENT = ['JSON.SET', 'gated:1', '$', DOCUMENT];
 const CREATE_INDEX = 'FT.CREATE gated ON JSON PREFIX 1 gated: SCHEMA $.tag AS tag TAG'.split(' ');
@@ -32,20 +32,23 @@ const NO_LEASES = 'no read leases until all members are upgraded';
 /** So many consecutive reads make a node ask for a lease. */
 const READS = 100;
 
-/** Needs nodes of both releases, of which the first is upgraded. */
-export async function checkFeaturesAreRefused(cluster: RunningCluster): Promise<void> {
-  for (const node of cluster.nodes) {
-    const refusal = node.program === PROGRAM ? REFUSAL : /unknown command/;
-    for (const command of [SET_DOCUMENT, CREATE_INDEX]) {
-      await rejects(run(node, command), refusal);
-      await rejects(run(node, ['MULTI'], command, ['EXEC']), refusal);
-    }
-    // A script runs on the leader, which may have either release.
-    await rejects(run(node, [...IN_SCRIPT, ...SET_DOCUMENT]), /NOT_UPGRADED|Unknown Redis command/);
-    await rejects(run(node, [...IN_SCRIPT, ...CREATE_INDEX]), /FT\.CREATE/);
-    equal(await run(node, ['EXISTS', 'gated:1']), 0);
+/** Needs nodes of both releases, of which the first is upgraded and the last is not. */
+export async function checkSharedFeatures(cluster: RunningCluster): Promise<void> {
+  const [upgraded, , old] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
+  equal(await run(old, SET_DOCUMENT), 'OK');
+  equal(await run(upgraded, [...IN_SCRIPT, ...SET_DOCUMENT]), 'OK');
+  deepEqual(await run(upgraded, ['MULTI'], SET_DOCUMENT, CREATE_INDEX, ['EXEC']), ['OK', 'OK']);
+  for (const node of [old, upgraded]) {
+    const found = await run(node, ['FT.SEARCH', 'gated', '@tag:{new}']);
+    deepEqual(found, [1, 'gated:1', ['$', DOCUMENT]]);
   }
-  match(await importKey(cluster, IMPORTED_BEFORE), /Writing key by key.*0\.6\.0/);
+  equal(await run(old, ['FT.DROPINDEX', 'gated', 'DD']), 'OK');
+  doesNotMatch(await importKey(cluster), /key by key/);
+}
+
+/** Needs the cluster after checkSharedFeatures(). */
+export async function checkFeaturesAreRefused(cluster: RunningCluster): Promise<void> {
+  match((await createMergedKeyspace(cluster)).stderr, /needs release 0\.7\.0.*NOT_UPGRADED/s);
   const upgraded = cluster.nodes[0] as RunningNode;
   await until('the node says why it has no lease', async () => {
     const isReported = upgraded.log.includes(NO_LEASES);
@@ -56,23 +59,22 @@ export async function checkFeaturesAreRefused(cluster: RunningCluster): Promise<
 
 export async function checkFeaturesWork(cluster: RunningCluster): Promise<void> {
   const [writer, , reader] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
-  equal(await run(writer, SET_DOCUMENT), 'OK');
-  equal(await run(writer, [...IN_SCRIPT, ...SET_DOCUMENT]), 'OK');
-  deepEqual(await run(writer, ['MULTI'], SET_DOCUMENT, CREATE_INDEX, ['EXEC']), ['OK', 'OK']);
-  const found = await run(reader, ['FT.SEARCH', 'gated', '@tag:{new}']);
-  deepEqual(found, [1, 'gated:1', ['$', DOCUMENT]]);
-  doesNotMatch(await importKey(cluster, IMPORTED_AFTER), /key by key/);
+  const { code, stderr } = await createMergedKeyspace(cluster);
+  equal(code, 0, stderr);
+  const select = ['SELECT', MERGED_DATABASE];
+  equal(await run(writer, select, ['HINCRBY', 'cart', 'tea', '2']), 2);
+  equal(await run(reader, select, ['HGET', 'cart', 'tea']), '2');
   await until('reads are local', async () => (await countLocalReads(writer)) > 0);
 }
 
-/** Needs the cluster after checkFeaturesWork(), and the program of the previous release. */
+/** Needs an upgraded cluster, and the program of a release without JSON. */
 export async function checkRestoreOfDocuments(
   cluster: RunningCluster,
   { owner, program }: { readonly owner: TestContext; readonly program: string },
 ): Promise<void> {
   const location = join(cluster.directory, 'backup');
   const source = cluster.nodes[0] as RunningNode;
-  equal(await run(source, ['SET', 'plain', 'value']), 'OK');
+  equal(await run(source, SET_DOCUMENT, CREATE_INDEX, ['SET', 'plain', 'value']), 'OK');
   equal((await runKvorum(['backup', location, '--url', source.url])).code, 0);
   const old = (await startCluster({ nodes: 1, owner, program })).nodes[0] as RunningNode;
   const args = ['restore', location, '--url', old.url];
@@ -84,16 +86,21 @@ export async function checkRestoreOfDocuments(
   equal(await run(old, ['GET', 'plain']), 'value');
 }
 
+function createMergedKeyspace({ nodes }: RunningCluster) {
+  return runKvorum([...CREATE_MERGED.split(' '), '--url', (nodes[0] as RunningNode).url]);
+}
+
 /** Reads a key that no other client uses, and returns the local reads since the node's start. */
 async function countLocalReads(node: RunningNode): Promise<number> {
   const reads = Array.from({ length: READS }, () => ['GET', 'imported']);
-  const { database, name } = IMPORTED_BEFORE;
+  const { database, name } = IMPORTED;
   equal(await run(node, ['SELECT', String(database)], ...reads), name);
   return (await metricsOf(node))('kvorum_local_reads_total');
 }
 
 /** Imports through the first node, and returns the messages of the command. */
-async function importKey(cluster: RunningCluster, { database, name }: typeof IMPORTED_BEFORE) {
+async function importKey(cluster: RunningCluster) {
+  const { database, name } = IMPORTED;
   const path = join(cluster.directory, `${name}.jsonl`);
   await writeFile(path, `${JSON.stringify({ keyspace: name, key: 'imported', value: name })}\n`);
   const node = cluster.nodes[0] as RunningNode;

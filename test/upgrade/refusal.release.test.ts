@@ -9,11 +9,11 @@ import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const PREREQUISITES = requires('the git history');
-const ADVICE = 'the release of the newest node, or upgrade the older nodes to 0.5.0 first';
+const ADVICE = 'the release of the newest node, or upgrade the older nodes to 0.6.0 first';
 const CASES = [
   { name: '0.3.0', commit: 'af0b58be', upgradesTo: 'this release' },
-  { name: '0.4.0', commit: 'ab6cbc09', upgradesTo: 'this release' },
-  { name: '0.4.0', commit: 'ab6cbc09', upgradesTo: '0.5.0' },
+  { name: '0.5.0', commit: 'd85715b5', upgradesTo: 'this release' },
+  { name: '0.5.0', commit: 'd85715b5', upgradesTo: '0.6.0' },
 ] as const;
 
 for (const { name, commit, upgradesTo } of CASES) {
@@ -23,7 +23,7 @@ for (const { name, commit, upgradesTo } of CASES) {
     const [first, second] = cluster.nodes as [RunningNode, RunningNode];
     equal(await send(first, 'SET', 'key', 'value'), 'OK');
     first.program = PROGRAM;
-    second.program = upgradesTo === '0.5.0' ? await installRelease(PREVIOUS_RELEASE, t) : PROGRAM;
+    second.program = upgradesTo === '0.6.0' ? await installRelease(PREVIOUS_RELEASE, t) : PROGRAM;
     const upgradeSecond = async () => {
       await until('the log names the way', () => first.log.includes(ADVICE));
       await cluster.kill(1, 'SIGTERM');

@@ -23,6 +23,7 @@ import {
   checkFeaturesAreRefused,
   checkFeaturesWork,
   checkRestoreOfDocuments,
+  checkSharedFeatures,
   GATED_KEYSPACES,
 } from './gated-features.ts';
 import { LargeString } from './large-strings.ts';
@@ -37,6 +38,7 @@ import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts'
 
 const PREREQUISITES = requires('the git history');
 const RELEASE_WITHOUT_PAGED_STRINGS = '2855d45d';
+const RELEASE_WITHOUT_DOCUMENTS = 'd85715b5';
 const ALL = [0, 1, 2];
 const POLICY = 'volatile-ttl';
 
@@ -107,7 +109,10 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await ledByNew.edit();
     strings.push(ledByNew);
   });
-  await t.test('documents, indexes, loads and leases wait for the last node, and say so', () => {
+  await t.test('documents, indexes and loads work through both releases', () => {
+    return checkSharedFeatures(cluster);
+  });
+  await t.test('active-active keyspaces and leases wait for the last node, and say so', () => {
     return checkFeaturesAreRefused(cluster);
   });
   if (isThorough) {
@@ -116,7 +121,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     });
   }
   await t.test('the last node is upgraded, and fast-path requests are batched', async () => {
-    for (const node of [0, 1]) equal(await readRelease(cluster, node), 5);
+    for (const node of [0, 1]) equal(await readRelease(cluster, node), 6);
     await upgrade(2);
     for (const node of ALL) {
       await until('the release is recorded', async () => (await readRelease(cluster, node)) === 7);
@@ -126,7 +131,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   await t.test('the next backup is a snapshot', async () => {
     doesNotMatch(await copyCluster(cluster, 'backup', 1), /warning/);
   });
-  await t.test('documents, indexes, loads and leases work', () => checkFeaturesWork(cluster));
+  await t.test('active-active keyspaces and leases work', () => checkFeaturesWork(cluster));
   await t.test('the settings of the size limit have survived the upgrade', () => {
     return expectLimit(cluster, { bytes: '0', samples: '12' });
   });
@@ -155,8 +160,9 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
       match((await runKvorum([...args, ...options])).stderr, /--match.*NOT_UPGRADED/s);
     }
   });
-  await t.test('neither program restores a document into the previous release', (t) => {
-    return checkRestoreOfDocuments(cluster, { program, owner: t });
+  await t.test('neither program restores a document into a cluster of 0.5.0', async (t) => {
+    const program = await installRelease(RELEASE_WITHOUT_DOCUMENTS, t);
+    await checkRestoreOfDocuments(cluster, { program, owner: t });
   });
   await t.test('a node of the previous release can neither join nor return', async () => {
     await rejects(cluster.join());

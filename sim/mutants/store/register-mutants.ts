@@ -192,8 +192,8 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forwarded put is repeated for a client that has given up',
     file: 'src/dynamo/replication/quorum/forwarder.ts',
-    text: 'cutoffToSend(issuer, view)',
-    becomes: 'undefined',
+    text: 'const { cutoff } = issuer;',
+    becomes: 'const cutoff = undefined;',
   },
   {
     name: 'a later write of a command is batched after its client has given up',

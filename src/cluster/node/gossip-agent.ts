@@ -4,12 +4,7 @@
 
 import type { Clock, Log, Timer } from '../../base/host/host.ts';
 import type { Outgoing } from '../../dynamo/membership/gossip.ts';
-import {
-  ANSWER_CLOCK_RELEASE,
-  type GossipMessage,
-  type Load,
-  type SelfReport,
-} from '../../dynamo/membership/gossip-message.ts';
+import type { GossipMessage, Load, SelfReport } from '../../dynamo/membership/gossip-message.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -96,9 +91,9 @@ export class GossipAgent {
   }
 
   #withClock(outgoing: Outgoing): Outgoing {
-    const { map, clock } = this.#dependencies;
+    const { clock } = this.#dependencies;
     const { message } = outgoing;
-    if (message.kind !== 'answer' || !map.hasRelease(ANSWER_CLOCK_RELEASE)) return outgoing;
+    if (message.kind !== 'answer') return outgoing;
     return { ...outgoing, message: { ...message, sentMs: clock.wallMs() } };
   }
 

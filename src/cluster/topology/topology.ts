@@ -24,7 +24,6 @@
 
 import { crc32 } from '../../base/checksum.ts';
 import type { Address, ClusterId, KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
-import { MISSING_REPLICAS_RELEASE } from '../../base/release.ts';
 import { NODE_NUMBER_MAX } from '../../dynamo/causality/dot.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type { DiskState } from '../../dynamo/protocol/disk-state.ts';
@@ -199,10 +198,9 @@ export interface Topology extends Omit<AgreedTopology, 'placement' | 'voters'> {
   readonly voters?: readonly Voter[] | undefined;
 }
 
-/** Whether the migration is a cancellation that may go on without some replicas of a slot. */
-export function toleratesMissingReplicas({ placement, release = 0 }: AgreedTopology): boolean {
-  const isCancellation = placement.moving !== undefined && !placement.moving.isOriginal;
-  return isCancellation && release >= MISSING_REPLICAS_RELEASE;
+/** Whether the migration is a cancellation, which may go on without some replicas of a slot. */
+export function toleratesMissingReplicas({ placement }: AgreedTopology): boolean {
+  return placement.moving !== undefined && !placement.moving.isOriginal;
 }
 
 export function numberOf({ id, number }: ClusterMember): number {

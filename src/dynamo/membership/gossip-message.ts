@@ -36,9 +36,6 @@
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 
-/** The first release that reads the clock in an answer. */
-export const ANSWER_CLOCK_RELEASE = 6;
-
 export type GossipMessage =
   | {
       readonly kind: 'digest';
@@ -48,7 +45,7 @@ export type GossipMessage =
     }
   | {
       readonly kind: 'answer';
-      /** The sender's wall clock, from ANSWER_CLOCK_RELEASE on. */
+      /** The sender's wall clock, which is added when the answer leaves. */
       readonly sentMs?: number;
       readonly heartbeats: readonly Heartbeat[];
       /** The members whose heartbeats the sender wants, each with the stamp that the sender has. */

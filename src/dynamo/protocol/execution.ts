@@ -70,8 +70,6 @@ export interface ProposalRequest {
   readonly stream?: CommandStream | undefined;
   /** Absent if the command is no write or transaction. */
   readonly issuer?: Issuer | undefined;
-  /** Whether it is a single command that only adds to a value, as a push does. */
-  readonly onlyAdds?: boolean | undefined;
   /** Whether the command needs no order towards the adjacent such commands on other keys. */
   readonly isOrderedByKey?: boolean | undefined;
   /**

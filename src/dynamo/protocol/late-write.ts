@@ -1,9 +1,8 @@
 // The refusal of a forwarded write that must wait (write-guard.ts), because only the node of its
 // client knows whether that client still waits.
 
-import { type ErrorCode, formatErrorWithFix, KvorumError } from '../../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import type { Refused } from './messages/messages.ts';
-import { CUTOFF_RELEASE, type Releases } from './write-guard.ts';
 
 const LATE_WRITE = new KvorumError(
   'LATE_WRITE',
@@ -17,11 +16,6 @@ export const LATE_WRITE_REFUSAL: Refused = {
   why: LATE_WRITE.message,
   fix: LATE_WRITE.fix,
 };
-
-/** Returns the code of that refusal which all members understand. */
-export function lateWriteCodeIn(view: Releases): ErrorCode {
-  return view.hasRelease(CUTOFF_RELEASE) ? LATE_WRITE.code : 'OVERLOADED';
-}
 
 /** The `why` of a write that was not applied. Between nodes, it travels as LATE_WRITE_REFUSAL. */
 export const LATE_WRITE_CAUSE = { code: LATE_WRITE.code, message: formatErrorWithFix(LATE_WRITE) };

@@ -28,14 +28,6 @@ const OWN_IN_FLIGHT_MS = 300;
 /** The clock that dates a newer value may be this far behind. */
 const CLOCK_ERROR_MS = 100;
 
-/** From this release on, a forwarded write can carry a cutoff, and LATE_WRITE is known. */
-export const CUTOFF_RELEASE = 6;
-
-/** See ClusterView. */
-export interface Releases {
-  hasRelease(release: number): boolean;
-}
-
 interface WithCutoff {
   /** Set once the client may have given up. Read it after each wait. */
   readonly cutoff: HybridTime | undefined;
@@ -89,11 +81,6 @@ export function judgeWrite(
   if (kind === 'background') return 'run';
   if (cutoff !== undefined) return overwrittenTime > cutoff ? 'drop' : 'run';
   return (kind === 'client' ? isResuming : isHeldUp) ? 'wait' : 'run';
-}
-
-/** Returns the cutoff of a write that leaves its node, if all members can read it. */
-export function cutoffToSend({ cutoff }: Issuer, view: Releases): HybridTime | undefined {
-  return cutoff !== undefined && view.hasRelease(CUTOFF_RELEASE) ? cutoff : undefined;
 }
 
 /** What a node knows at the moment when it gives a client its cutoff. */

@@ -4,8 +4,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { carriedBytesOf } from '../admission/admission.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { ClusterView } from '../protocol/cluster-view.ts';
-import { LATE_WRITE_CAUSE, LATE_WRITE_REFUSAL, lateWriteCodeIn } from '../protocol/late-write.ts';
+import { LATE_WRITE_CAUSE, LATE_WRITE_REFUSAL } from '../protocol/late-write.ts';
 import { isLeaseRequest } from '../protocol/messages/lease-messages.ts';
 import type {
   CompareRequest,
@@ -172,7 +171,7 @@ export class ReplicationResponder {
     const issuer = createPeerIssuer(this.#context.clock.monotonicMs() - lateMs, request.cutoff);
     const write = { ...request, issuer };
     const writing = this.#services.coordinator.writeForwarded(write, lateMs);
-    return thenOrNow(writing, (outcome) => wroteReply(outcome, this.#context.view));
+    return thenOrNow(writing, wroteReply);
   }
 }
 
@@ -180,10 +179,10 @@ function gotReply(outcome: GetOutcome | undefined): Reply {
   return outcome === undefined ? notPrimaryReply() : { kind: 'got', outcome };
 }
 
-function wroteReply(outcome: WriteOutcome | undefined, view: ClusterView): Reply {
+function wroteReply(outcome: WriteOutcome | undefined): Reply {
   const why = outcome?.kind === 'not-applied' ? outcome.why : undefined;
   if (why === UNDECIDED_WRITE) return refusal(UNDECIDED_TRANSACTION);
-  if (why === LATE_WRITE_CAUSE) return { ...LATE_WRITE_REFUSAL, code: lateWriteCodeIn(view) };
+  if (why === LATE_WRITE_CAUSE) return LATE_WRITE_REFUSAL;
   return outcome === undefined
     ? notPrimaryReply()
     : { kind: 'wrote', outcome: withFixedReceipt(outcome) };

@@ -150,10 +150,6 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return this.#isReadOnly || isWaiting ? WAITING_CLIENT : issuer;
   }
 
-  get onlyAdds(): boolean {
-    return this.call.command.traits.onlyAdds;
-  }
-
   get slot(): Slot {
     return this.#message.slot;
   }

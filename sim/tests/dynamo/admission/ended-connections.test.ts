@@ -305,16 +305,8 @@ test('a slow pipeline that rewrites its keys is not stopped by a freeze or by pu
   deepEqual(replies, repeat(300, () => ['OK', 'OK', 1]).flat());
 });
 
-test('beside a member that knows no cutoff, a write with a cutoff stays on its node', async () => {
-  const s = await start(3, { release: 5 });
-  const pipeline = ['SET free old', 'SET k old XX'];
-  const replies = await sendAndEnd(s, { frozen: 'n3', pipeline, meanwhile: ['SET k new'] });
-  deepEqual(replies, ['OK', STALE]);
-  equal(await s.run('n1', 'GET k'), 'new');
-});
-
-test('beside a member that knows no cutoff, writes that only add leave their node', async () => {
-  const s = await start(5, { release: 5 });
+test('writes that only add run although their client has ended', async () => {
+  const s = await start(5);
   for (const [index, frozen] of s.cluster.names.entries()) {
     const pipeline = ['RPUSH {a}list x', 'INCR {a}n', 'HINCRBY {a}hash f 1', 'APPEND {a}text x'];
     deepEqual(await sendAndEnd(s, { frozen, pipeline }), Array(4).fill(index + 1), frozen);

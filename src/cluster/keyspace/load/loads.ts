@@ -9,7 +9,6 @@
 
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { formatRelease, LOAD_RELEASE } from '../../../base/release.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
 import { fromMillis, type HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import type { MemberIndex, SlotAt } from '../../../dynamo/protocol/addressing.ts';
@@ -137,7 +136,6 @@ export class Loads {
   async begin(keyspace: KeyspaceNumber): Promise<BegunLoad | RefusedLoad> {
     const { replica, view } = this.#context;
     const { limits } = this.#dependencies;
-    if (!view.hasRelease(LOAD_RELEASE)) return { refusal: notUpgraded().message };
     const reports = await this.#link.askLiveMembers((member) => this.#survey(member, keyspace));
     // The responses have brought the times of all earlier writes.
     const time = chooseLoadTime(replica.hybridClock.next());
@@ -162,7 +160,7 @@ export class Loads {
     };
   }
 
-  /** Tells the nodes that the load is running; see RunningLoads. Rejects with NOT_UPGRADED. */
+  /** Tells the nodes that the load is running; see RunningLoads. */
   async renew(keyspace: KeyspaceNumber, time: HybridTime): Promise<void> {
     this.#checkLoad(keyspace, time);
     const lease = { keyspace, time, isRunning: true };
@@ -185,7 +183,7 @@ export class Loads {
   }
 
   /**
-   * Resolves when the keys of a batch are durable. Rejects with NOT_UPGRADED or OVERLOADED, and
+   * Resolves when the keys of a batch are durable. Rejects with OVERLOADED, and
    * like BatchCoordinator.run(). Some keys may have been loaded then.
    */
   async load(request: LoadRequest): Promise<BatchResult> {
@@ -212,7 +210,6 @@ export class Loads {
 
   #checkLoad(keyspace: KeyspaceNumber, time: HybridTime): void {
     const { replica, view } = this.#context;
-    if (!view.hasRelease(LOAD_RELEASE)) throw notUpgraded();
     refuseDropped(view.keyspace(keyspace));
     view.refuseOverruled(keyspace);
     const isPossible = time > 0 && time % fromMillis(1) === 0;
@@ -284,8 +281,3 @@ export class Loads {
 }
 
 const DISK_ERRORS = ['DISK_FULL', 'IO_ERROR', 'LOG_POISONED', 'CORRUPTION'] as const;
-
-function notUpgraded(): KvorumError {
-  const why = `not all members run release ${formatRelease(LOAD_RELEASE)}`;
-  return new KvorumError('NOT_UPGRADED', why, 'Finish the upgrade, or write the keys one by one.');
-}

@@ -7,7 +7,7 @@
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber } from '../../../base/ids.ts';
-import { formatRelease, LOAD_RELEASE, RESTORE_SURVEY_RELEASE } from '../../../base/release.ts';
+import { formatRelease, RESTORE_SURVEY_RELEASE } from '../../../base/release.ts';
 import { SlotSet, type SlotSpan } from '../../../base/slot-set.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import {
@@ -80,9 +80,8 @@ export class UnfinishedRestores {
     if (!this.#hasReadOwn || this.listKnown().length > 0) void this.#repair();
   }
 
-  /** Returns the sources by their keyspaces, or undefined if the cluster keeps no records yet. */
-  async list(): Promise<Map<KeyspaceNumber, string> | undefined> {
-    if (!this.#context.view.hasRelease(LOAD_RELEASE)) return undefined;
+  /** Returns the sources by their keyspaces. */
+  async list(): Promise<Map<KeyspaceNumber, string>> {
     const latest = selectLatest(await this.#readAll(this.#listKeyspaces()));
     const unfinished = latest.filter(({ source }) => source !== ENDED);
     return new Map(unfinished.map(({ keyspace, source }) => [keyspace, source]));
@@ -146,7 +145,6 @@ export class UnfinishedRestores {
   }
 
   async #writeAll(records: readonly RestoreRecord[]): Promise<void> {
-    if (!this.#context.view.hasRelease(LOAD_RELEASE)) return;
     const stored = await this.#link.askLiveMembers((member) => this.#write(member, records));
     if (stored.size === 0) throw NOT_RECORDED;
   }

@@ -5,7 +5,6 @@
 import type { Sender } from '../../../base/host/host.ts';
 import { type Address, INCARNATION_EPOCH_MS, isLoopback, joinAddress } from '../../../base/ids.ts';
 import { isFirstProcess, isSameMachine, machineOf } from '../../../base/process-names.ts';
-import { MOVED_MAJORITY_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { type DiskState, NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
 import type { Introduction } from '../../../dynamo/protocol/wire/introduction.ts';
@@ -37,7 +36,7 @@ interface Heard {
 }
 
 interface HeardMover extends Heard {
-  /** False if it has an ancestor of this node's UUID, or would wait for every unmoved member. */
+  /** False if it has an ancestor of this node's UUID. */
   readonly mayFound: boolean;
 }
 
@@ -175,7 +174,7 @@ export class OwnMove {
     const { hasDiverged, members, standing } = introduction;
     const own = members.find(({ number }) => number === map.selfNumber);
     const seen = own?.seen ?? NO_DISK_STATE;
-    const { clusterUuid: uuid, release, sender } = header;
+    const { clusterUuid: uuid, sender } = header;
     const isBranch = this.#lineage.isBranch(uuid);
     this.#tried.add(address);
     if (isBranch && this.#lineage.isDescendant(uuid, introduction)) {
@@ -190,8 +189,7 @@ export class OwnMove {
     } else if (sender !== map.selfNumber) {
       // Of moved nodes with different UUIDs, the latest founds the branch, and the others follow.
       if (isBranch && !this.#lineage.isAncestor(uuid, introduction)) return;
-      const mayFound = !isBranch && release >= MOVED_MAJORITY_RELEASE;
-      this.#recordMover(sender, { address, seen, mayFound });
+      this.#recordMover(sender, { address, seen, mayFound: !isBranch });
     }
     this.addCandidates(members.filter(({ number }) => this.#mayBePresent(number)));
   }

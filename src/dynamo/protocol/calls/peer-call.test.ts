@@ -20,7 +20,6 @@ import { FETCH_PART } from '../../../redis/services/oversized-messages.ts';
 import {
   CONFIRM,
   DELIVER,
-  DELIVER_WITH_TOPIC_BITS,
   FETCH_ANNOUNCEMENT,
 } from '../../../redis/services/pubsub/delivery-calls.ts';
 import { RELAY } from '../../../redis/services/pubsub/detours.ts';
@@ -34,7 +33,6 @@ import {
   RELEASE,
   REVOKE,
 } from '../../../redis/services/pubsub/subscription-leases.ts';
-import { ALL_TOPICS, EVENT_TOPICS, MESSAGE_TOPICS } from '../../../redis/services/pubsub/topics.ts';
 import {
   FIND_SCRIPTS,
   FORGET_SCRIPTS,
@@ -207,26 +205,6 @@ const SAMPLES = {
       { node: 'a', epoch: 1, keyspaces: {}, bytesLeft: 2, bytesPerSecond: 3 },
       '{"node":"a","epoch":1,"keyspaces":{},"bytesLeft":2,"bytesPerSecond":3}',
     ],
-  ),
-  'deliver-messages': sample(
-    DELIVER_WITH_TOPIC_BITS,
-    [
-      {
-        sender: 0,
-        run: 0,
-        number: 300,
-        firstKept: 2,
-        lostAgeMs: 3,
-        ageMs: 4,
-        droppedTopics: ALL_TOPICS,
-        activeTopics: EVENT_TOPICS,
-        isLast: false,
-        lostTopics: MESSAGE_TOPICS,
-        publications: a,
-      },
-      '6e 00000000 00000000 ac02 02 0103 04 01 00 02 61',
-    ],
-    [{ isAccepted: true, counts: [0, 300] }, '01 00 ac02'],
   ),
   'deliver-batch': sample(
     DELIVER,

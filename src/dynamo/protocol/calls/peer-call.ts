@@ -50,7 +50,6 @@ export const CALL_KINDS = {
   'survey-disks': 96,
   'load-piece': 100,
   'load-step': 101,
-  'deliver-messages': 110,
   'confirm-messages': 111,
   'relay-call': 112,
   'deliver-batch': 113,

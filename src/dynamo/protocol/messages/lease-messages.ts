@@ -5,8 +5,6 @@ import { BOOLEAN } from '../calls/call-codecs.ts';
 import { record, U32, VARINT } from '../field-codec.ts';
 import { type GroupId, readGroupId, writeGroupId } from '../group-id.ts';
 
-/** From this release on, nodes know these messages. */
-export const LEASE_RELEASE = 6;
 /** From this release on, a grantor revokes a lease before it expires, on which a holder relies. */
 export const EXPIRY_NOTICE_RELEASE = 7;
 

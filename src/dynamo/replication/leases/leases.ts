@@ -13,7 +13,6 @@ import type { GroupId } from '../../protocol/group-id.ts';
 import {
   EXPIRY_NOTICE_RELEASE,
   type GrantRequest,
-  LEASE_RELEASE,
   type LeaseReply,
   type LeaseRequest,
 } from '../../protocol/messages/lease-messages.ts';
@@ -97,7 +96,7 @@ export class Leases {
   #isReady({ epoch, id }: GroupLease): boolean {
     const { rebuild, replica, view } = this.#context;
     const { keyspace, members } = id;
-    if (this.#isClosed || !view.hasRelease(LEASE_RELEASE)) return false;
+    if (this.#isClosed) return false;
     if (epoch !== view.epoch || view.isChanging || view.isOverruled(keyspace)) return false;
     if (replica.leases.active.some((each) => each.epoch !== epoch)) return false;
     if (rebuild.slotsIn(keyspace).size > 0 || this.#dependencies.isFlushing(keyspace)) return false;

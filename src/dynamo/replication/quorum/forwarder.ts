@@ -9,10 +9,9 @@ import { formatErrorWithFix, hasCode, KvorumError } from '../../../base/errors.t
 import { sleep } from '../../../base/host/host.ts';
 import { extraMs } from '../../admission/admission.ts';
 import { tick } from '../../causality/hybrid-clock.ts';
-import { isAddition, needsRead } from '../../objects/change.ts';
+import { needsRead } from '../../objects/change.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { lateWriteCodeIn } from '../../protocol/late-write.ts';
 import type { LeaderClocks } from '../../protocol/leader-clocks.ts';
 import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages/messages.ts';
 import type { PeerResponse } from '../../protocol/peers.ts';
@@ -27,7 +26,6 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
-import { cutoffToSend, STALE_WRITE } from '../../protocol/write-guard.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type HedgeCounters, Hedger } from './hedger.ts';
 import { ResponseCollector } from './response-collector.ts';
@@ -131,13 +129,11 @@ export class Forwarder {
     request: IssuedWrite,
     deadlineMs: number,
   ): Promise<PeerResponse> {
-    const { admission, clock, replica, view } = this.#context;
+    const { admission, clock, replica } = this.#context;
     const { issuer } = request;
-    const onlyAdds = isAddition(request);
     const send = async () => {
       while (replica.guard.whenResumed(issuer) !== undefined) await admission.resumption;
-      if (replica.guard.isDroppedOnDeparture(issuer, { onlyAdds })) throw STALE_WRITE;
-      const cutoff = cutoffToSend(issuer, view);
+      const { cutoff } = issuer;
       return await this.sendWrites(member, {
         waitedMs: 0,
         extraMs: extraMs(request),
@@ -145,8 +141,7 @@ export class Forwarder {
       });
     };
     const isLate = (response: PeerResponse): response is Refused => {
-      if (response.kind !== 'refused') return false;
-      return response.code === 'LATE_WRITE' || response.code === lateWriteCodeIn(view);
+      return response.kind === 'refused' && response.code === 'LATE_WRITE';
     };
     let response = await send();
     if (isLate(response) && clock.monotonicMs() + RESEND_DELAY_MS < deadlineMs) {

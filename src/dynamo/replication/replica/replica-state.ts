@@ -5,7 +5,6 @@ import { sleep } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { RecordPut } from '../../local-data/node-engine.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
-import { LEASE_RELEASE } from '../../protocol/messages/lease-messages.ts';
 import { HONORED_MS } from '../register/lease-rules.ts';
 import type { BaseContext } from './base-context.ts';
 import { type HintLimits, HintStore } from './hint-store.ts';
@@ -59,6 +58,5 @@ export async function outlastGrants(
   openedMs: number,
 ): Promise<void> {
   const leftMs = openedMs + HONORED_MS - clock.monotonicMs();
-  if (leftMs > 0 && view.memberCount >= 3 && view.hasRelease(LEASE_RELEASE))
-    await sleep(clock, leftMs);
+  if (leftMs > 0 && view.memberCount >= 3) await sleep(clock, leftMs);
 }

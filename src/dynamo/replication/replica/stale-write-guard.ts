@@ -22,7 +22,6 @@ import { isPage } from '../../protocol/page-keys.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import {
   CLIENT_PATIENCE_MS,
-  cutoffToSend,
   type Issuer,
   judgeWrite,
   type Ruling,
@@ -91,12 +90,6 @@ export class StaleWriteGuard {
   /** Judges a change that cannot compare a cutoff with its values: a batched put, or a flush. */
   judgeBlind(issuer: Issuer): Ruling {
     return this.#judge(issuer, 0, UNKNOWN_TIME);
-  }
-
-  /** Whether a write must not leave this node, because its receiver could not read its cutoff. */
-  isDroppedOnDeparture(issuer: Issuer, { onlyAdds }: { readonly onlyAdds: boolean }): boolean {
-    const isBlind = !onlyAdds && cutoffToSend(issuer, this.#context.view) !== issuer.cutoff;
-    return isBlind && this.judgeBlind(issuer) === 'drop';
   }
 
   /** Returns the author that dates a write, at the moment when it runs. Throws STALE_WRITE. */

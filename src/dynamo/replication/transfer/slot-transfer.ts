@@ -25,7 +25,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { divideFirstCopy } from './first-copies.ts';
-import { canSendTables, type FetchObserver, TableFetcher } from './table-fetcher.ts';
+import { type FetchObserver, TableFetcher } from './table-fetcher.ts';
 import { TABLES_PER_RECEIVER } from './table-sender.ts';
 import { TransferMeter } from './transfer-meter.ts';
 
@@ -243,7 +243,7 @@ export class SlotTransfer {
     const { view } = this.#context;
     const live = Array.from({ length: view.memberCount }, (_, at) => {
       return (at + this.#round) % view.memberCount;
-    }).filter((member) => member !== view.self && canSendTables(view, member));
+    }).filter((member) => member !== view.self && view.isAlive(member));
     const isNear = (member: MemberIndex) => {
       return view.dataCenterOf(member) === view.dataCenterOf(view.self);
     };

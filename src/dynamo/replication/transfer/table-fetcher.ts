@@ -2,7 +2,6 @@
 // in chunks, has them verified, and adds the table to the local replica.
 
 import { hasCode, KvorumError, messageOf } from '../../../base/errors.ts';
-import { FULL_SENDERS_RELEASE } from '../../../base/release.ts';
 import {
   rangeAfterPart,
   type TableFiles,
@@ -12,7 +11,6 @@ import {
 import { PacedWindow } from '../../admission/paced-window.ts';
 import type { ReceivedTable } from '../../local-data/node-engine.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type {
   ReadRequest,
   TransferReply,
@@ -76,12 +74,6 @@ export interface FetchObserver {
   onAdded(added: { range: TransferRange; contents: TableContents; sequence: number }): void;
 }
 
-/** A sender refuses if its disk cannot write the tables. An earlier release would hang instead. */
-export function canSendTables(view: ClusterView, member: MemberIndex): boolean {
-  if (!view.isAlive(member)) return false;
-  return !view.rejectsWrites(member) || view.hasRelease(FULL_SENDERS_RELEASE);
-}
-
 export class TableFetcher {
   readonly #context: ReplicationContext;
   readonly #member: MemberIndex;
@@ -115,7 +107,7 @@ export class TableFetcher {
     const endMs = clock.monotonicMs() + PENDING_MS_MAX;
     for (let losses = 0; losses < LOSSES_MAX && clock.monotonicMs() < endMs; ) {
       if (this.#observer.isClosed) throw NOT_WANTED;
-      if (!canSendTables(view, this.#member)) break;
+      if (!view.isAlive(this.#member)) break;
       const reply = await callPeer(peers, this.#member, request, TIMEOUT_FACTOR * requestMs);
       if (reply.kind === kind) return reply as Extract<TransferReply, { kind: Kind }>;
       if (reply.kind === 'refused') throw new KvorumError(reply.code, reply.why, reply.fix);

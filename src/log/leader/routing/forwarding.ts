@@ -23,7 +23,6 @@ import type { EntryRange, ExecuteReply } from '../../../dynamo/protocol/messages
 import type { Reply, Request } from '../../../dynamo/protocol/messages/messages.ts';
 import { callPeer, type PeerResponse, TRANSIT_GRACE_MS } from '../../../dynamo/protocol/peers.ts';
 import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
-import { cutoffToSend } from '../../../dynamo/protocol/write-guard.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
@@ -192,7 +191,7 @@ export class Forwarding {
         const ownMax =
           proposal.termMax ??
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
-        const cutoff = cutoffToSend(proposal.issuer, context.view);
+        const { cutoff } = proposal.issuer;
         const sent = { command, stream, leftMs, termMax: ownMax, home, isLarge, cutoff, attempt };
         return index === 0 && forwardedCheck ? { ...sent, homeCheck: forwardedCheck } : sent;
       }),

@@ -7,7 +7,6 @@ import type { Slot } from '../../../base/ids.ts';
 import { LinkedList } from '../../../base/lists/linked-list.ts';
 import { appendTo } from '../../../base/lists/short-lists.ts';
 import { carriedBytesOf, transferMs } from '../../../dynamo/admission/admission.ts';
-import { isAddition } from '../../../dynamo/objects/change.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { sizeOfCommitPart } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import {
@@ -20,7 +19,7 @@ import type { ExecuteRequest } from '../../../dynamo/protocol/messages/log-messa
 import type { Reply } from '../../../dynamo/protocol/messages/messages.ts';
 import { sizeOfTask } from '../../../dynamo/protocol/messages/page-commands.ts';
 import type { CommandStream } from '../../../dynamo/protocol/request.ts';
-import { createPeerIssuer, STALE_WRITE } from '../../../dynamo/protocol/write-guard.ts';
+import { createPeerIssuer } from '../../../dynamo/protocol/write-guard.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
 import { findRefusalOfEntries } from '../execution/disk-health.ts';
@@ -391,14 +390,8 @@ export class Router implements QueueRouter {
     // The node may have been paused during the search for a leader.
     const isResuming = admission.resumption !== undefined;
     const together = proposals.filter((proposal) => {
-      const { command, issuer, request } = proposal;
-      const onlyAdds =
-        issuer.cutoff !== undefined &&
-        (command.kind === 'write' ? isAddition(command.request) : request.onlyAdds === true);
-      if (guard.isDroppedOnDeparture(issuer, { onlyAdds })) {
-        proposal.finish({ kind: 'failed', error: STALE_WRITE });
-      } else if (isResuming) {
-        if (guard.mustWait(issuer, 0) || proposal.queue.isBehindRefusal(proposal))
+      if (isResuming) {
+        if (guard.mustWait(proposal.issuer, 0) || proposal.queue.isBehindRefusal(proposal))
           proposal.refuse();
       }
       if (!proposal.isOpen) return false;

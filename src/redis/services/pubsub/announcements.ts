@@ -5,7 +5,6 @@
 // write also has the announcement. After the sender's end, the subscriber's node asks them for it.
 
 import type { Clock } from '../../../base/host/host.ts';
-import { CHANNEL_TOPICS_RELEASE } from '../../../base/release.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import { type Batch, FETCH_ANNOUNCEMENT, type SenderRun } from './delivery-calls.ts';
 import type { Topics } from './topics.ts';
@@ -48,7 +47,6 @@ export class Announcements {
 
   /** Asks the other live nodes for the last announcement of a run that has ended. */
   askOthers(ended: SenderRun, onFound: (topics: Topics, ageMs: number) => void): void {
-    if (!this.#servers.hasRelease(CHANNEL_TOPICS_RELEASE)) return;
     const request = FETCH_ANNOUNCEMENT.encode(ended);
     for (const node of this.#servers.reachable) {
       if (node === ended.sender) continue;

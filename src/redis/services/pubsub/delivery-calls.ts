@@ -8,23 +8,14 @@ import {
 } from '../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../dynamo/protocol/calls/peer-call.ts';
 import {
-  type Codec,
   enumCodec,
   list,
   optional,
   record,
-  U8,
   U32,
   VARINT,
 } from '../../../dynamo/protocol/field-codec.ts';
-import {
-  ALL_TOPICS,
-  EVENT_TOPICS,
-  FAMILIES,
-  MESSAGE_TOPICS,
-  type Topic,
-  type Topics,
-} from './topics.ts';
+import { FAMILIES, type Topic, type Topics } from './topics.ts';
 
 export interface SenderRun {
   /** The node number of the sender. */
@@ -72,46 +63,22 @@ const TOPICS = list(
   record<Topic>({ family: enumCodec(FAMILIES, 'topic'), text: LATIN1, isPrefix: BOOLEAN }),
 );
 
-/** Topics in the format of release 5: bit 0 stands for all events, and bit 1 for all messages. */
-const TOPIC_BITS: Codec<Topics> = {
-  write(w, topics) {
-    const overlaps = (all: Topics) => {
-      return topics.some(({ family }) => all.some((each) => each.family === family));
-    };
-    w.u8((overlaps(EVENT_TOPICS) ? 1 : 0) | (overlaps(MESSAGE_TOPICS) ? 2 : 0));
-  },
-  read(r) {
-    const bits = U8.read(r);
-    return [...(bits & 1 ? EVENT_TOPICS : []), ...(bits & 2 ? MESSAGE_TOPICS : [])];
-  },
-};
-/** Release 5 does not name the topics of dropped batches. */
-const UNNAMED_TOPICS: Codec<Topics> = { write: () => undefined, read: () => ALL_TOPICS };
-
-export const DELIVER = new PeerCall('deliver-batch', createCodecs(TOPICS, TOPICS));
-/** The same call in a cluster that has not reached CHANNEL_TOPICS_RELEASE. */
-export const DELIVER_WITH_TOPIC_BITS = new PeerCall(
-  'deliver-messages',
-  createCodecs(TOPIC_BITS, UNNAMED_TOPICS),
-);
-
-function createCodecs(topics: Codec<Topics>, droppedTopics: Codec<Topics>) {
-  const request = record<Batch>({
+export const DELIVER = new PeerCall('deliver-batch', {
+  request: record<Batch>({
     sender: U32,
     run: U32,
     number: VARINT,
     firstKept: VARINT,
     lostAgeMs: optional(VARINT),
-    droppedTopics,
+    droppedTopics: TOPICS,
     ageMs: VARINT,
-    activeTopics: topics,
+    activeTopics: TOPICS,
     isLast: BOOLEAN,
-    lostTopics: topics,
+    lostTopics: TOPICS,
     publications: REMAINING_BYTES,
-  });
-  const response = record<BatchReceipt>({ isAccepted: BOOLEAN, counts: repeated(VARINT) });
-  return { request, response };
-}
+  }),
+  response: record<BatchReceipt>({ isAccepted: BOOLEAN, counts: repeated(VARINT) }),
+});
 
 /** Responds with the active topics in the last batch from a run, and the age of that batch. */
 export const FETCH_ANNOUNCEMENT = new PeerCall('fetch-announcement', {

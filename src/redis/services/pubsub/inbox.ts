@@ -12,7 +12,6 @@
 
 import { assert } from '../../../base/assert.ts';
 import { type Clock, type Log, sleep } from '../../../base/host/host.ts';
-import { CHANNEL_TOPICS_RELEASE } from '../../../base/release.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import type { Listener } from '../../sessions/listener.ts';
 import type { Channels } from './channels.ts';
@@ -23,7 +22,7 @@ import type { OpenCommands } from './open-commands.ts';
 import { NO_CONNECTION, NO_RANKS, type Publication } from './publication.ts';
 import { ReportedExpiries } from './reported-expiries.ts';
 import { type SourceListener, Sources } from './sources.ts';
-import { ALL_TOPICS, EXPIRY_TOPICS, type Topics, topicOfMessage } from './topics.ts';
+import { EXPIRY_TOPICS, type Topics, topicOfMessage } from './topics.ts';
 
 /** The minimum interval between the starts of two rounds, per other node in the cluster. */
 const ROUND_MS_PER_NODE = 2;
@@ -164,10 +163,6 @@ export class Inbox implements SourceListener {
 
   /** Treats the further messages of the connection's transaction as overtaken too. */
   #dropContinuations(connection: number): void {
-    if (!this.#dependencies.servers.hasRelease(CHANNEL_TOPICS_RELEASE)) {
-      // The members do not mark continuations yet, and these may have any channel.
-      this.onLoss(ALL_TOPICS, LATE);
-    }
     const late = this.#lateConnections.add(connection);
     if (late.size > LATE_CONNECTIONS_MAX) late.delete(late.values().next().value as number);
   }

@@ -6,7 +6,6 @@
 // subscribers on all nodes.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { EXPIRY_QUORUM_RELEASE } from '../../../base/release.ts';
 import type { Store } from '../../../cluster/node/store.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
 import type { Expiry } from '../../../dynamo/protocol/expiry.ts';
@@ -117,9 +116,7 @@ export class KeyspaceEvents implements EventSink {
   }
 
   #reportExpiry({ expiredAtMs, key, keyspace, rank }: Expiry): void {
-    const { servers } = this.#store;
-    const report = { expiredAtMs, reporter: servers.number };
-    const expiry = servers.hasRelease(EXPIRY_QUORUM_RELEASE) ? report : undefined;
+    const expiry = { expiredAtMs, reporter: this.#store.servers.number };
     this.#send(NO_CONNECTION, { event: 'expired', keyspace, key, rank, expiry });
   }
 

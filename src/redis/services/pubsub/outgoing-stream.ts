@@ -10,7 +10,7 @@
 
 import { ByteWriter } from '../../../base/bytes.ts';
 import type { Clock, Timer } from '../../../base/host/host.ts';
-import { DELIVER, DELIVER_WITH_TOPIC_BITS } from './delivery-calls.ts';
+import { DELIVER } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
 import { decodePublications, PUBLICATION, type Publication } from './publication.ts';
 import { addTopic, addTopics, NO_TOPICS, type Topics, topicOfMessage } from './topics.ts';
@@ -29,8 +29,6 @@ export interface StreamDependencies {
   readonly run: number;
   getSender(): number;
   getActiveTopics(): Topics;
-  /** Whether the cluster has reached CHANNEL_TOPICS_RELEASE. */
-  hasChannelTopics(): boolean;
   isStopping(): boolean;
   /** Asks for a call of flush() at the end of the tick. */
   flushLater(stream: OutgoingStream): void;
@@ -138,8 +136,7 @@ export class OutgoingStream {
     const nowMs = clock.monotonicMs();
     const lostMs = this.#lostCreatedMs;
     const firstKept = (this.#backlog[0] as KeptBatch).number;
-    const call = this.#dependencies.hasChannelTopics() ? DELIVER : DELIVER_WITH_TOPIC_BITS;
-    const request = call.encode({
+    const request = DELIVER.encode({
       sender: getSender(),
       run,
       number: batch.number,

@@ -6,7 +6,6 @@
 
 import { type Clock, type Host, sleep } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { CHANNEL_TOPICS_RELEASE } from '../../../base/release.ts';
 import { TickEndQueue } from '../../../base/tick-end-queue.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import type { Store } from '../../../cluster/node/store.ts';
@@ -87,7 +86,6 @@ export class Publisher {
       run: remoteSubscribers.run,
       getSender: () => servers.number,
       getActiveTopics: () => openCommands.activeTopics,
-      hasChannelTopics: () => servers.hasRelease(CHANNEL_TOPICS_RELEASE),
       isStopping: () => this.#isStopping,
       flushLater: (stream) => tickEnd.add(stream),
       dropIfGone: (node) => !servers.others.includes(node) && this.#streams.delete(node),
@@ -198,7 +196,7 @@ export class Publisher {
     const count = transaction.counts.get(receiver) ?? 0;
     transaction.counts.set(receiver, count + 1);
     if (count === 0) return { ...publication, ranks: transaction.ranks };
-    return { ...publication, isContinuation: this.#streamDependencies.hasChannelTopics() };
+    return { ...publication, isContinuation: true };
   }
 
   /** Repeats the active topics for a node that is new, or may have new subscribers. */

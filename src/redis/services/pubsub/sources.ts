@@ -17,13 +17,7 @@ import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import { databaseOf, keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
 import { keyspaceOfSlotId } from '../../commands/key-rank.ts';
 import { Announcements } from './announcements.ts';
-import {
-  type Batch,
-  CONFIRM,
-  type Confirmation,
-  DELIVER,
-  DELIVER_WITH_TOPIC_BITS,
-} from './delivery-calls.ts';
+import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
 import { decodePublications, type Publication } from './publication.ts';
 import { RETURN_MS, Separations } from './separations.ts';
@@ -107,9 +101,7 @@ export class Sources {
     this.#listener = listener;
     this.#announcements = new Announcements(servers, clock);
     this.#separations = new Separations(servers);
-    for (const call of [DELIVER, DELIVER_WITH_TOPIC_BITS]) {
-      servers.handle(call, (batch) => this.#receive(batch));
-    }
+    servers.handle(DELIVER, (batch) => this.#receive(batch));
   }
 
   set isListening(isListening: boolean) {

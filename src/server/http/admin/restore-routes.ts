@@ -20,7 +20,6 @@ export const RESTORE_ROUTES = [
     returns: ['The unfinished restores.', UnfinishedRestoresResponse],
     async run({ node, view }) {
       const sources = await node.loads.restores.list();
-      if (sources === undefined) return {};
       const named = view.store.keyspaces.flatMap(({ name, number }) => {
         const source = sources.get(number);
         return source === undefined ? [] : [[name, source] as const];

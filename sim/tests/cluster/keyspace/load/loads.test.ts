@@ -1,6 +1,6 @@
 // Loads as tables (src/cluster/keyspace/load/): what they store, and who notices it.
 
-import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   BATCH_KEYS_MAX,
@@ -24,7 +24,6 @@ import {
   LoadScenario,
   TableGate,
 } from '../../../../scenarios/test-load-scenario.ts';
-import { PageScenario } from '../../../../scenarios/test-page-scenario.ts';
 import { LINEAR } from '../../../../workloads/linearizable-clients.ts';
 
 const LARGE: SourceKey = { key: 'large', fields: createFields(100) };
@@ -266,13 +265,6 @@ test('a load checks for room, and a replica without room refuses its table', asy
   await rejects(s.world.settle(loads.checkRoom(LATEST, 2_000_000)), /n2 lacks .*the load needs/);
   await rejects(s.load([{ key: 'k', strings: ['x'.repeat(950_000)] }]), { code: 'DISK_FULL' });
   equal(await s.send('n2', 'SET', 'client', 'v'), 'OK');
-});
-
-test('a cluster with members of the previous release loads no tables, and says so', async () => {
-  const s = new LoadScenario(await PageScenario.begin(3, { release: 5 }));
-  const begun = await s.world.settle(s.node().loads.begin(LATEST));
-  match('refusal' in begun ? begun.refusal : '', /not all members run release 0\.6\.0/);
-  await rejects(s.load(createStrings(1)), { code: 'NOT_UPGRADED' });
 });
 
 test('the batches of a load reuse their memory, also after a refused batch', async (t) => {

@@ -2,7 +2,6 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { OLDEST_RELEASE } from '../../../../../src/base/release.ts';
 import { RedisCluster } from '../../../../cluster/redis-cluster.ts';
 import { decideFirstTopology } from '../../../../runs/spread-keyspaces.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
@@ -16,8 +15,6 @@ interface Shape {
   readonly size: number;
   /** Whether the last node has crashed. */
   readonly hasNodeDown?: boolean;
-  /** With the oldest release, no answer contains a clock, as during an upgrade. */
-  readonly release?: number;
   readonly requestMs?: number;
 }
 
@@ -72,16 +69,15 @@ class Scenario {
   }
 }
 
-function describe({ size, hasNodeDown, release }: Shape): string {
+function describe({ size, hasNodeDown }: Shape): string {
   const nodes = size === 1 ? 'one node' : `${size} nodes`;
-  return `${nodes}${hasNodeDown ? ', one down' : ''}${release ? ', in an upgrade' : ''}`;
+  return `${nodes}${hasNodeDown ? ', one down' : ''}`;
 }
 
 const CLUSTERS: readonly Shape[] = [
   { size: 2 },
   { size: 3 },
   { size: 3, hasNodeDown: true },
-  { size: 3, release: OLDEST_RELEASE },
   { size: 6, hasNodeDown: true },
 ];
 
@@ -89,8 +85,7 @@ for (const shape of CLUSTERS) {
   test(`a lock lasts its time while NTP slews a clock: ${describe(shape)}`, async () => {
     const scenario = await Scenario.begin(shape);
     const { quartz } = scenario.world.node('n2');
-    // Without a clock in the answers, a reading is as inexact as a round of gossip is long.
-    const errorMs = shape.release ? 600 : 150;
+    const errorMs = 150;
     for (const wrongMs of [-1_000, 1_000]) {
       quartz.jump(wrongMs);
       await scenario.world.runFor(1_000);
@@ -113,7 +108,7 @@ for (const shape of [{ size: 1 }, ...CLUSTERS]) {
       await world.runFor(sleptMs);
       for (const name of names) world.node(name).wake();
       const reads = names.map((name) => scenario.cluster.connect(name).send('GET', 'token'));
-      await scenario.checkLock('n1', { lifeMs: 4_000, errorMs: shape.release ? 600 : 100 });
+      await scenario.checkLock('n1', { lifeMs: 4_000, errorMs: 100 });
       deepEqual(await Promise.all(reads), Array(names.length).fill(null));
       equal(await scenario.send('n1', 'GET', 'session'), 'valid');
       deepEqual(scenario.listClockProblems(), []);

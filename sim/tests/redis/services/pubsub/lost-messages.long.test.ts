@@ -521,13 +521,3 @@ test('an overtaken transaction disconnects the subscribers of all its channels o
   await s.world.runFor(RECOVERY_MS);
   deepEqual(listClosed(), ['SUBSCRIBE news', 'SUBSCRIBE second']);
 });
-
-test('a cluster of the previous release tells only events from messages', async () => {
-  const s = await RedisScenario.begin({ release: 5 });
-  const listClosed = await subscribeEach(s, ['SUBSCRIBE news', 'PSUBSCRIBE __keyspace@*']);
-  await s.send('n2', 'EVAL', COUNT, 1, 'counter');
-  await s.world.runFor(20);
-  s.cluster.crash('n2');
-  await s.world.runFor(RECOVERY_MS);
-  deepEqual(listClosed(), ['SUBSCRIBE news']);
-});

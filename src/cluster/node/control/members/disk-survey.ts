@@ -5,7 +5,6 @@ import { KvorumError } from '../../../../base/errors.ts';
 import type { DiskSpace } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { machineOf } from '../../../../base/process-names.ts';
-import { DISK_SURVEY_RELEASE } from '../../../../base/release.ts';
 import { SlotSet, type SlotSpan } from '../../../../base/slot-set.ts';
 import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
@@ -51,14 +50,8 @@ export class DiskSurvey {
     dependencies.servers.handle(SURVEY_DISKS, (spans) => this.#report(spans));
   }
 
-  /** Whether all members have a release that answers. */
-  get isSupported(): boolean {
-    return this.#dependencies.map.hasRelease(DISK_SURVEY_RELEASE);
-  }
-
   /** Resolves with the reports of the nodes that respond, by name. `spans` are consecutive. */
   async run(spans: readonly SlotSpan[] = []): Promise<Map<string, DiskReport>> {
-    if (!this.isSupported) return new Map();
     const options = spans.length === 0 ? {} : { budgetMs: MEASURING_MS_MAX };
     const responses = this.#dependencies.servers.broadcast(SURVEY_DISKS.encode(spans), options);
     const reports = [await this.#report(spans), ...((await responses) ?? [])];

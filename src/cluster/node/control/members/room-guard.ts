@@ -56,11 +56,11 @@ export class RoomGuard {
    * the plan already. Rejects with PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
   async forecast(next: AgreedTopology, newcomer?: Newcomer): Promise<PlanForecast> {
-    const { bytesMax, map, survey } = this.#dependencies;
+    const { bytesMax, map } = this.#dependencies;
     const { configured, placement } = map.topology;
     const isPlanned = placement.moving === undefined && next.placement.moving !== undefined;
     const planned = isPlanned ? this.#place(next) : withNextPlan(next, configured);
-    if (planned.placement.moving === undefined || !survey.isSupported) {
+    if (planned.placement.moving === undefined) {
       return { planned, disks: [], shortages: [] };
     }
     const plan = await this.#survey(planned, newcomer);
@@ -103,9 +103,9 @@ export class RoomGuard {
     current: PlacedTopology,
     plan: AgreedTopology,
   ): Promise<AgreedTopology | undefined> {
-    const { bytesMax, clock, map, survey } = this.#dependencies;
+    const { bytesMax, clock, map } = this.#dependencies;
     const hasHomes = Object.keys(plan.placement.homes ?? {}).length > 0;
-    const planned = hasHomes && survey.isSupported ? this.#place(plan) : undefined;
+    const planned = hasHomes ? this.#place(plan) : undefined;
     if (planned === undefined || listCopiedKeyspaces(planned).length === 0) return plan;
     if (this.#planCheck?.epoch !== current.epoch) {
       this.#planCheck = { epoch: current.epoch, endMs: clock.monotonicMs() + PLAN_CHECK_MS_MAX };

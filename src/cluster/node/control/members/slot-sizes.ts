@@ -6,7 +6,6 @@
 
 import { KvorumError } from '../../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
-import { RANGE_BYTES_RELEASE } from '../../../../base/release.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import type { TransferState } from '../../../../dynamo/replication/repair/repair-scheduler.ts';
@@ -62,13 +61,6 @@ const WAIT_MS = 400;
 /** A measurement is reported for this time after its rest. */
 const VALID_MS = 5_000;
 const NO_SLOTS: StoredSlots = { slots: 0, bytes: 0 };
-const NOTHING_SURVEYED: TransferState = {
-  surveyed: new Map(),
-  bytesLeft: 0,
-  bytesArrived: 0,
-  bytesReceived: 0,
-  isPaused: false,
-};
 
 export class SlotSizes {
   readonly #dependencies: SlotSizesDependencies;
@@ -103,9 +95,7 @@ export class SlotSizes {
     const { context, map, readTransfer } = this.#dependencies;
     const { topology } = map;
     const fromMs = context.clock.monotonicMs();
-    // The figures of a sender of an earlier release may miss nearly all of its large values.
-    const transfer = map.hasRelease(RANGE_BYTES_RELEASE) ? readTransfer() : NOTHING_SURVEYED;
-    const { bytesArrived, bytesLeft, surveyed } = transfer;
+    const { bytesArrived, bytesLeft, surveyed } = readTransfer();
     const keyspaces: Record<number, KeyspaceReport> = {};
     try {
       for (const keyspace of topology.configured) {

@@ -5,10 +5,7 @@
 // extended the key's life. But a majority has such a write. So all replicas report, and the reports
 // of half of them prove the expiry. No replica has a duty that it must hand over, and no expiry
 // depends on a replica that is slow or stops.
-//
-// Members of 0.5.0 take each report for an event. Beside them, only the first live primary reports.
 
-import { EXPIRY_QUORUM_RELEASE } from '../../../../base/release.ts';
 import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
@@ -28,9 +25,6 @@ export class ExpiryReporters {
     const view = this.#view;
     const keyspace = this.#findKeyspace(at);
     if (keyspace === undefined) return false;
-    if (!view.hasRelease(EXPIRY_QUORUM_RELEASE)) {
-      return view.firstLivePrimary(keyspace, at.slot) === view.self;
-    }
     if (!view.holders(keyspace, at.slot).includes(view.self)) return false;
     return this.#isFit(view.self, at) || this.#listFitPrimaries(keyspace, at).length === 0;
   }
@@ -40,7 +34,6 @@ export class ExpiryReporters {
     const view = this.#view;
     const keyspace = this.#findKeyspace(at);
     if (keyspace === undefined || !this.includesSelf(at)) return false;
-    if (!view.hasRelease(EXPIRY_QUORUM_RELEASE)) return true;
     const others = this.#listFitPrimaries(keyspace, at).filter((each) => each !== view.self);
     return others.length < quorumOf(keyspace);
   }

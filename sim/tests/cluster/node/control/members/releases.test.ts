@@ -68,7 +68,7 @@ test('a member that is down holds the release back until it is declared lost', a
 });
 
 for (const recorded of [UNNUMBERED_RELEASE, OLDEST_RELEASE - 1]) {
-  test(`a cluster that has recorded release ${recorded} refuses it, and admits 0.5.0`, async () => {
+  test(`a cluster that has recorded release ${recorded} refuses it, and admits 0.6.0`, async () => {
     const s = await startCluster(3, recorded);
     const countAlive = () =>
       s.cluster
@@ -77,7 +77,7 @@ for (const recorded of [UNNUMBERED_RELEASE, OLDEST_RELEASE - 1]) {
         .members.filter((each) => each.isAlive).length;
     await s.upgrade('n1', 'n2');
     equal(countAlive(), 2);
-    match(JSON.stringify(s.world.logLines()), /or upgrade the older nodes to 0.5.0 first/);
+    match(JSON.stringify(s.world.logLines()), /or upgrade the older nodes to 0.6.0 first/);
     s.expectRelease(recorded);
     s.cluster.release = OLDEST_RELEASE;
     s.cluster.crash('n3');
@@ -107,7 +107,7 @@ test('a node of the previous release may join only until the upgrade is finished
   };
   await s.upgrade('n1');
   equal((await join(OLDEST_RELEASE)).kind, 'decided');
-  await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.5.0/ });
+  await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.6.0/ });
   await s.upgrade('n2');
   await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.7.0/ });
 });
