@@ -58,7 +58,8 @@ function otherCommands(c: Choices, key: () => string): (() => Phrase)[] {
 
 function family(name: string, make: (c: Choices, key: () => string) => (() => Phrase)[]): Family {
   const generate = (c: Choices) => c.pick(make(c, () => c.mostly(KEYS, ['string'])))();
-  return { name, keys: [...KEYS, 'string'], setup: SETUP, normalizers: NORMALIZERS, generate };
+  const keys = [...KEYS, 'string'];
+  return { name, keys, setup: SETUP, normalizers: NORMALIZERS, generate, runsActiveActive: false };
 }
 
 const ALL_COMMANDS = family('expiring fields', (c, key) => {

@@ -47,6 +47,7 @@ function generator(
 
 const HASHES: Family = {
   name: 'hashes',
+  runsActiveActive: true,
   setup: [
     WRONG_TYPE,
     ['HSET', 'large', ...MANY_NAMES.flatMap((field, index) => [field, `${index}`])],
@@ -80,6 +81,7 @@ const HASHES: Family = {
 /** Hashes that stay small must return their fields in the order of insertion. */
 const SMALL_HASHES: Family = {
   name: 'small hashes',
+  runsActiveActive: true,
   setup: HASHES.setup,
   ...generator(['h', 'wide'], (c, key) => [
     () => ['HSET', key(), c.repeat(1, 3, () => [c.pick(NAMES), c.pick(NAMES)])],
@@ -97,6 +99,7 @@ function countedKeys(c: Choices, key: () => string): { count: number; words: Phr
 
 const SETS: Family = {
   name: 'sets',
+  runsActiveActive: true,
   setup: [
     WRONG_TYPE,
     ['SADD', 'large', ...MANY_NAMES, ...numbers(300).map(String)],
@@ -134,6 +137,7 @@ function weighting(c: Choices, count: number): Phrase {
 
 const SORTED_SETS: Family = {
   name: 'sorted sets',
+  runsActiveActive: true,
   setup: [
     WRONG_TYPE,
     ['SADD', 'set', 'a', '1', 'name:7'],

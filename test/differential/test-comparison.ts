@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';
 import type { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
-import { GATHERED_DATABASE } from '../support/shapes/shared-cluster.ts';
+import { ACTIVE_ACTIVE_DATABASE, GATHERED_DATABASE } from '../support/shapes/shared-cluster.ts';
 import { requires } from '../support/tools.ts';
 import { Choices, flatten, type Phrase } from './test-choices.ts';
 import { EVENT_PATTERN, takeEvents, UNORDERED_EVENTS } from './test-event-comparison.ts';
@@ -34,6 +34,8 @@ export interface Family {
   diverges?(words: Words): boolean;
   /** Set if the reference server has other errors than Redis, so no command may be malformed. */
   readonly isNeverDamaged?: boolean;
+  /** Whether the family runs in an active-active database too. By default, only before a release. */
+  readonly runsActiveActive?: boolean;
 }
 
 const PROTOCOLS = ['2', '3'] as const;
@@ -64,6 +66,16 @@ const CONTENT_READS: Readonly<Record<string, readonly [Words, Normalizer?]>> = {
   zset: [['ZRANGE', '0', '-1', 'WITHSCORES']],
   stream: [['XRANGE', '-', '+']],
 };
+
+/** The second database is in one replica group on every shape. */
+const ORDINARY_DATABASES = [0, GATHERED_DATABASE];
+
+interface Run {
+  readonly seed: number;
+  readonly count: number;
+  /** Each database gets an equal part of the commands. */
+  readonly databases?: readonly number[];
+}
 
 /** How the commands of a round are sent. */
 interface Round {
@@ -176,19 +188,17 @@ export class Comparison {
     return Promise.all([action(this.#ours), action(this.#theirs)]);
   }
 
-  /**
-   * Runs about `count` commands of a family, and returns a report of each difference. The second
-   * half of them runs in a database that is in one replica group on every shape.
-   */
-  async compare(family: Family, { seed, count }: { seed: number; count: number }) {
+  /** Runs about `count` commands of a family, and returns a report of each difference. */
+  async compare(family: Family, { seed, count, databases = ORDINARY_DATABASES }: Run) {
     const choices = new Choices(seed);
     const reports = new Map<string, string>();
     let needsReset = true;
     let protocol = '2';
     let database = 0;
     for (let sent = 0, round = 0; sent < count && reports.size < REPORTS_MAX; round++) {
-      if (sent >= count / 2 && database !== GATHERED_DATABASE) {
-        database = GATHERED_DATABASE;
+      const wanted = databases[Math.floor((sent / count) * databases.length)] as number;
+      if (database !== wanted) {
+        database = wanted;
         await this.both((side) => side.callOnAllConnections('SELECT', `${database}`));
         needsReset = true;
       }
@@ -318,12 +328,17 @@ export function compareFamilies(
   const shortened = Math.max(SHORTENED_COMMANDS_MIN, commandsPerSeed / 3);
   const count = isThorough ? commandsPerSeed : Math.min(commandsPerSeed, shortened);
   for (const [index, family] of families.entries()) {
-    for (const seed of seedsFrom(1, 1)) {
-      test(`${family.name}: as ${reference}, seed ${seed}`, requires(reference), async (t) => {
-        const comparison = await Comparison.start(t, reference, index + seed);
-        const reports = await comparison.compare(family, { seed, count });
+    const register = (name: string, run: Run) => {
+      test(`${name}: as ${reference}, seed ${run.seed}`, requires(reference), async (t) => {
+        const comparison = await Comparison.start(t, reference, index + run.seed);
+        const reports = await comparison.compare(family, run);
         assert.ok(reports.length === 0, `\n${reports.join('\n\n')}`);
       });
+    };
+    for (const seed of seedsFrom(1, 1)) register(family.name, { seed, count });
+    if (family.runsActiveActive ?? isThorough) {
+      const databases = [ACTIVE_ACTIVE_DATABASE];
+      register(`${family.name}, active-active`, { seed: 1, count, databases });
     }
   }
 }

@@ -6,7 +6,7 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Collection } from './collection.ts';
 import { PAGE_SIZES, type PageSizes } from './tree/pages.ts';
 
-/** Counts the names and values, and 2 to 11 further bytes for each element. */
+/** Counts the names and values, and 2 to 12 further bytes for each element. */
 export const ELEMENT_BYTES_MAX = 128 * 1024;
 
 /**

@@ -17,6 +17,7 @@ import { until } from '../until.ts';
 import { IS_PARTITIONED, ShapedCluster } from './shaped-cluster.ts';
 
 export const LINEARIZABLE_DATABASE = 2;
+export const ACTIVE_ACTIVE_DATABASE = 14;
 /** A database that is in one replica group on every shape. */
 export const GATHERED_DATABASE = IS_PARTITIONED ? 3 : 0;
 
@@ -34,6 +35,11 @@ conflict-rule = "latest"
 number = ${LINEARIZABLE_DATABASE}
 name = "locks"
 consistency = "linearizable"
+
+[[keyspaces]]
+number = ${ACTIVE_ACTIVE_DATABASE}
+name = "sites"
+preset = "active-active"
 `;
 /** These parameters differ between the members. */
 const MEMBER_PARAMETERS = ['port'];
@@ -66,7 +72,8 @@ export async function resetSharedCluster(): Promise<ShapedCluster> {
   }
   await send('CLIENT', 'KILL', 'SKIPME', 'yes');
   // FLUSHALL takes a round trip to all nodes for each of the 16 databases.
-  for (const database of new Set([0, 1, LINEARIZABLE_DATABASE, GATHERED_DATABASE])) {
+  const used = [0, 1, LINEARIZABLE_DATABASE, GATHERED_DATABASE, ACTIVE_ACTIVE_DATABASE];
+  for (const database of new Set(used)) {
     await send('SELECT', `${database}`);
     if ((await connection.send('DBSIZE')) !== 0) await send('FLUSHDB');
   }
@@ -81,7 +88,9 @@ async function startCluster(): Promise<ShapedCluster> {
   const cluster = await ShapedCluster.start(KEYSPACES);
   if (!IS_PARTITIONED) return cluster;
   try {
-    for (const database of [0, 1, LINEARIZABLE_DATABASE]) await choose(cluster, database, 'slots');
+    for (const database of [0, 1, LINEARIZABLE_DATABASE, ACTIVE_ACTIVE_DATABASE]) {
+      await choose(cluster, database, 'slots');
+    }
     await until('the keyspace is gathered', async () => {
       const { partitions } = await choose(cluster, GATHERED_DATABASE, 'none');
       return partitions.some(({ state }) => state === 'unpartitioned');
