@@ -93,6 +93,7 @@ export const REPLICATION_API = [
   'strings/string-assembly.ts',
   // These files change, scan and observe the local replica.
   'replica/replica.ts',
+  'replica/direct-copy.ts',
   'replica/copy-observers.ts',
   'replica/written-slots.ts',
   'replica/expiry/expiry-notifier.ts',

@@ -27,9 +27,9 @@ export interface DirectTarget {
   readonly receipts: { readonly read: Receipt; readonly write: WriteReceipt };
   /**
    * Decides a write on `known`, and builds the next object. It must copy what it keeps of a
-   * string. For `isAlone`, see Execution.write().
+   * string. For `onlyAdds`, see Execution.
    */
-  apply(known: StoredObject, request: WriteRequest, isAlone: boolean): DirectStep;
+  apply(known: StoredObject, request: WriteRequest, onlyAdds: boolean): DirectStep;
 }
 
 export type DirectStep =
@@ -82,6 +82,7 @@ class DirectExecution implements Execution {
   readonly hasRefusedSlot = false;
   readonly heads = new HeadCache();
   needsLog = false;
+  onlyAdds = false;
   readonly #target: DirectTarget;
   #object: StoredObject;
 
@@ -120,17 +121,13 @@ class DirectExecution implements Execution {
     return newestLive(this.#target.object, this.nowMs) !== undefined;
   }
 
-  write(request: WriteRequest, isAlone = false) {
+  write(request: WriteRequest) {
     this.#enter(request.key);
-    const step = this.#target.apply(this.#object, request, isAlone);
+    const step = this.#target.apply(this.#object, request, this.onlyAdds);
     if (step.kind === 'needs-log') return this.leaveToLog();
     if (step.kind === 'condition-failed') return step;
     const { dot, object, previous } = step;
     this.#object = object;
-    // A delete that found no value has deleted nothing, even if it has written a tombstone.
-    if (request.change.kind === 'delete' && previous === undefined) {
-      return { kind: 'condition-failed', previous } as const;
-    }
     const receipt = this.#target.receipts.write;
     return { kind: 'ok', dot, context: object.context, previous, receipt } as const;
   }

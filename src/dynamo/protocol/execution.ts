@@ -70,6 +70,12 @@ export interface ProposalRequest {
   readonly stream?: CommandStream | undefined;
   /** Absent if the command is no write or transaction. */
   readonly issuer?: Issuer | undefined;
+  /**
+   * The only key of a mergeable command in an active-active keyspace. A primary in this data
+   * center then runs the command instead of the leader (leader/direct/). The key is valid until the
+   * outcome.
+   */
+  readonly directKey?: Buffer | undefined;
   /** Whether the command needs no order towards the adjacent such commands on other keys. */
   readonly isOrderedByKey?: boolean | undefined;
   /**

@@ -46,7 +46,9 @@ export class ClientTransactions implements Submitter {
       return;
     }
     traffic.note(keyspace, slot);
-    traffic.keyspaces.noteLeaderCommand(keyspace, slot, request.isFromClusterClient === true);
+    if (request.directKey === undefined) {
+      traffic.keyspaces.noteLeaderCommand(keyspace, slot, request.isFromClusterClient === true);
+    }
     if (request.isLeaderOptional) traffic.keyspaces.noteOrdered(keyspace);
     this.#meterOf(request).begin(permitBytesOf(request));
     this.#log.submit({ kind: 'transaction', slot, transaction }, request, this);
@@ -91,7 +93,8 @@ export class ClientTransactions implements Submitter {
     const { gets, puts } = this.#meters;
     const { activeSinceMs } = proposal;
     const bytes = permitBytesOf(request);
-    const isFar = spansDataCenters(this.#context.view.keyspace(request.keyspace));
+    const isFar =
+      !proposal.isDirect && spansDataCenters(this.#context.view.keyspace(request.keyspace));
     const farMs = isFar ? farMsOf(proposal) : 0;
     // A direct command has been counted as a request of its own.
     if (outcome.kind === 'direct' || outcome.kind === 'failed') {

@@ -13,6 +13,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { extraMs, transferMs } from '../../dynamo/admission/admission.ts';
 import type { Merger } from '../../dynamo/merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../../dynamo/protocol/addressing.ts';
+import { majority } from '../../dynamo/protocol/consistency-level.ts';
 import type {
   CopyCountRequest,
   RunningWait,
@@ -48,7 +49,11 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../dynamo/protocol/request.ts';
-import type { LeaderPath, Routing } from '../../dynamo/replication/coordinator/leader-path.ts';
+import type {
+  LeaderPath,
+  Routing,
+  UpdateDirectly,
+} from '../../dynamo/replication/coordinator/leader-path.ts';
 import { bytesOf, lastOf } from '../raft/log-state.ts';
 import { reportOf } from '../raft/trust.ts';
 import { markedEntriesOf } from '../raft/visibility.ts';
@@ -56,6 +61,8 @@ import { BlockedCommands } from './blocking/blocked-commands.ts';
 import type { StartedProposal } from './blocking/wait-across-groups.ts';
 import { passesCheck, respondToCheck } from './check/check-responder.ts';
 import { Coordination } from './cross-group/coordination.ts';
+import { DirectExecutor } from './direct/direct-executor.ts';
+import { DirectPrimaries } from './direct/direct-primaries.ts';
 import { Driver } from './log/driver.ts';
 import { FollowerLags } from './log/follower-lags.ts';
 import { Group } from './log/group.ts';
@@ -94,13 +101,22 @@ const NO_LEADER: NonNullable<NotApplied['why']> = {
   message: 'no leader executed the request in time; it is safe to retry',
 };
 
+const SAFE_TO_RETRY = 'nothing was written; safe to retry';
+const NO_LOCAL_QUORUM: NonNullable<NotApplied['why']> = {
+  code: 'NOT_ENOUGH_REPLICAS',
+  message: `too few replicas in this data center responded in time; ${SAFE_TO_RETRY}`,
+};
+
 export interface LogDependencies {
   readonly merger: Merger;
   readonly clocks: LeaderClocks;
+  readonly updateDirectly: UpdateDirectly;
 }
 
 /** What the outcome of a failed command depends on. */
-type FailedCommand = Pick<Proposal, 'command' | 'keyspace'> & Pick<RoutedRequest, 'home'>;
+type FailedCommand = Pick<Proposal, 'command' | 'keyspace'> &
+  Pick<RoutedRequest, 'home'> &
+  Partial<Pick<Proposal, 'isDirect' | 'request'>>;
 type FailedOutcome = Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }>;
 
 export class ReplicatedLog implements LeaderPath {
@@ -119,7 +135,8 @@ export class ReplicatedLog implements LeaderPath {
   readonly #blocked: BlockedCommands;
   #runner: TransactionRunner | undefined;
 
-  constructor(context: LogContext, { clocks, merger }: LogDependencies, options: LeaderOptions) {
+  constructor(context: LogContext, dependencies: LogDependencies, options: LeaderOptions) {
+    const { clocks, merger, updateDirectly } = dependencies;
     // The origin of this clock is random, and differs after each start.
     const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
     const replyFinder = new ReplyFinder(context, (group, command) => {
@@ -171,7 +188,10 @@ export class ReplicatedLog implements LeaderPath {
       replies,
       replyFinder,
     });
+    const primaries = new DirectPrimaries(context);
     this.#router = new Router({
+      directPrimaries: primaries,
+      directExecutor: new DirectExecutor({ context, counters, primaries, runner, updateDirectly }),
       context,
       groups,
       leaders,
@@ -404,7 +424,7 @@ export class ReplicatedLog implements LeaderPath {
   /** Like write(), but reports to a callback, in the middle of a step. */
   proposeWrite(
     request: IssuedWrite,
-    { direct, lateMs = 0, slot }: Routing<WriteOutcome>,
+    { direct, directKey, lateMs = 0, slot }: Routing<WriteOutcome>,
     onOutcome: (outcome: WriteOutcome | Failure) => void,
   ): void {
     const { issuer, keyspace, home, stream } = request;
@@ -423,7 +443,7 @@ export class ReplicatedLog implements LeaderPath {
     };
     this.submit(
       command,
-      { issuer, keyspace, home, stream, runDirectly, extraMs: moreMs },
+      { issuer, keyspace, home, stream, directKey, runDirectly, extraMs: moreMs },
       { onResult },
     );
   }
@@ -443,24 +463,45 @@ export class ReplicatedLog implements LeaderPath {
   }
 
   /** Returns the outcome of a command that did not succeed. */
-  failureOf(
-    { command, home, keyspace }: FailedCommand,
-    result: ProposalResult,
-  ): FailedOutcome | Failure {
+  failureOf(failed: FailedCommand, result: ProposalResult): FailedOutcome | Failure {
     const { view } = this.#context;
+    const { command, home = view.dataCenterOf(view.self), isDirect, keyspace } = failed;
     const group = this.#groups.ofSlot(keyspace, 'slot' in command ? command.slot : (0 as Slot));
-    const shortage = this.#shortage(group, command, home ?? view.dataCenterOf(view.self));
+    const shortage = isDirect
+      ? this.#shortageOfCopies(group, command, home)
+      : this.#shortage(group, command, home);
     const live = group.liveOthers().length + Number(group.isMember);
-    const progress = shortage ?? { needed: group.majority, got: live };
+    const needed = isDirect
+      ? majority(view.keyspace(keyspace).copies?.[home] ?? 1)
+      : group.majority;
+    const progress = shortage ?? { needed, got: live };
     if (result.kind === 'unknown')
       return { kind: 'indeterminate', needed: progress.needed, got: 0 };
     if (result.kind !== 'failed') {
-      return { kind: 'not-applied', ...progress, ...(shortage ? {} : { why: NO_LEADER }) };
+      const why = this.#explainFailure(failed, shortage);
+      return { kind: 'not-applied', ...progress, ...(why && { why }) };
     }
     const { error } = result;
     if (!NODE_FAILURES.includes(error.code)) return result;
     const why = { code: error.code, message: formatErrorWithFix(error) };
     return { kind: 'not-applied', ...progress, why };
+  }
+
+  /** Returns why a command was not executed, unless the counts of its shortage say enough. */
+  #explainFailure(failed: FailedCommand, shortage: Progress | undefined): NotApplied['why'] {
+    const { isActiveActive } = this.#context.view.keyspace(failed.keyspace);
+    if (!isActiveActive || failed.isDirect) {
+      return shortage ? undefined : failed.isDirect ? NO_LOCAL_QUORUM : NO_LEADER;
+    }
+    const cause =
+      failed.request?.directKey === undefined
+        ? 'the command cannot merge with the writes of other data centers'
+        : 'the key has a value that cannot merge, such as a lock or a list';
+    const state = shortage
+      ? `${shortage.needed} are needed and ${shortage.got} reachable`
+      : 'no leader executed it in time';
+    const message = `${cause}, so it needs a majority of all replicas; ${state}; ${SAFE_TO_RETRY}`;
+    return { code: 'NOT_ENOUGH_REPLICAS', message };
   }
 
   /**
@@ -469,9 +510,20 @@ export class ReplicatedLog implements LeaderPath {
    */
   #shortage(group: Group, command: Command, home: string): Progress | undefined {
     const { view } = this.#context;
-    const { keyspace: number, members } = group.id;
     const lacking = this.#shortageOfMajority(group);
     if (lacking !== undefined || command.kind === 'get' || !usesKeys(command)) return lacking;
+    const lackingCopies = this.#shortageOfCopies(group, command, home);
+    if (lackingCopies !== undefined) return lackingCopies;
+    const other = this.#groups.otherSideOf(group.id.keyspace, command.slot);
+    const isGone = other === undefined || !other.id.members.some(view.isPresent, view);
+    return isGone ? undefined : this.#shortageOfMajority(other);
+  }
+
+  /** Returns the first clause of W that the live members cannot meet. */
+  #shortageOfCopies(group: Group, command: Command, home: string): Progress | undefined {
+    const { view } = this.#context;
+    const { keyspace: number, members } = group.id;
+    if (!usesKeys(command)) return undefined;
     const keyspace = view.keyspace(number, command.slot);
     const level = command.kind === 'write' ? command.request.w : undefined;
     const w = typeof level === 'number' ? Math.min(level, keyspace.n) : level;
@@ -485,9 +537,7 @@ export class ReplicatedLog implements LeaderPath {
         return { ...clause, got: countAlive(view, members, clause) };
       }
     }
-    const other = this.#groups.otherSideOf(number, command.slot);
-    const isGone = other === undefined || !other.id.members.some(view.isPresent, view);
-    return isGone ? undefined : this.#shortageOfMajority(other);
+    return undefined;
   }
 
   /** Members that this node has had no time to hear from count as alive. */

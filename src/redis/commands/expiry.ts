@@ -10,7 +10,7 @@ import { oneKey } from './key-specs.ts';
 import { type PropertyName, readProperty } from './keys/key-properties.ts';
 import { isFailedWrite, NOT_AN_INTEGER, writeFailedReply } from './replies/error-replies.ts';
 import { error, errorWithBytes, type Reply } from './replies/reply.ts';
-import { KEY_EDIT, KEY_INSPECTION } from './trait-families.ts';
+import { EXPIRY_CHANGE, KEY_INSPECTION } from './trait-families.ts';
 
 const SECONDS: ExpiryUnit = { isSeconds: true, isAbsolute: false };
 const MILLISECONDS: ExpiryUnit = { isSeconds: false, isAbsolute: false };
@@ -23,7 +23,7 @@ function expireRow(name: string, time: string, unit: ExpiryUnit, since: string):
     arity: -3,
     flags: 'write fast',
     keys: oneKey('RW update'),
-    traits: { ...KEY_EDIT, hasShortReply: true },
+    traits: EXPIRY_CHANGE,
     categories: '@keyspace @write @fast',
     syntax: `key ${time} [NX | XX | GT | LT]`,
     summary: `Sets the expiry of a key in ${time}; a time in the past deletes the key.`,
@@ -88,7 +88,7 @@ export const EXPIRY_COMMANDS = commandGroup('generic', [
     arity: 2,
     flags: 'write fast',
     keys: oneKey('RW update'),
-    traits: { ...KEY_EDIT, hasShortReply: true },
+    traits: EXPIRY_CHANGE,
     categories: '@keyspace @write @fast',
     syntax: 'key',
     summary: 'Removes the expiry of a key; returns 0 if it had none.',

@@ -21,9 +21,10 @@ import { type Elements, elementsReply } from './replies/elements-reply.ts';
 import { encodeEntries, type ListedPart } from './replies/encoded-entries.ts';
 import { map, OK, type Reply } from './replies/reply.ts';
 import {
-  ADDITION,
   ELEMENT_LISTING,
   ELEMENT_UPDATE,
+  MERGEABLE_ADDITION,
+  MERGEABLE_UPDATE,
   ONE_KEY_ON_LEADER,
   RANDOM_READ,
 } from './trait-families.ts';
@@ -181,14 +182,14 @@ export const HASH_COMMANDS = commandGroup('hash', [
   {
     ...SET_FIELDS,
     name: 'hset',
-    traits: ELEMENT_UPDATE,
+    traits: MERGEABLE_UPDATE,
     summary: 'Sets fields of a hash, and returns how many are new.',
     run: onLeader(setFields),
   },
   {
     ...SET_FIELDS,
     name: 'hmset',
-    traits: ELEMENT_UPDATE,
+    traits: MERGEABLE_UPDATE,
     summary: 'Sets fields of a hash.',
     run: onLeader((call, keys) => afterSteps(setFields(call, keys), replyOk)),
   },
@@ -208,7 +209,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     arity: -3,
     flags: 'write fast',
     keys: oneKey('RW delete'),
-    traits: ELEMENT_UPDATE,
+    traits: MERGEABLE_UPDATE,
     syntax: 'key field [field ...]',
     summary: 'Deletes fields, and the key with its last field.',
     run: onLeader(deleteFields),
@@ -216,14 +217,14 @@ export const HASH_COMMANDS = commandGroup('hash', [
   {
     ...INCREMENT,
     name: 'hincrby',
-    traits: ADDITION,
+    traits: MERGEABLE_ADDITION,
     summary: 'Adds to the integer in a field, and returns the sum.',
     run: onLeader(addInteger),
   },
   {
     ...INCREMENT,
     name: 'hincrbyfloat',
-    traits: ADDITION,
+    traits: MERGEABLE_ADDITION,
     summary: 'Adds to the float in a field, and returns the sum.',
     since: '2.6.0',
     run: onLeader(addFloat),

@@ -19,10 +19,10 @@ import { randomIndexesOf, sampleElements } from './random-elements.ts';
 import { elementsOf, elementsReply } from './replies/elements-reply.ts';
 import type { Reply } from './replies/reply.ts';
 import {
-  ADDITION,
   ELEMENT_LISTING,
-  ELEMENT_UPDATE,
   KEYS_ON_LEADER,
+  MERGEABLE_ADDITION,
+  MERGEABLE_UPDATE,
   ONE_KEY_ON_LEADER,
   RANDOM_READ,
 } from './trait-families.ts';
@@ -166,7 +166,7 @@ export const SET_COMMANDS = commandGroup('set', [
     arity: -3,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
-    traits: ADDITION,
+    traits: MERGEABLE_ADDITION,
     syntax: 'key member [member ...]',
     summary: 'Adds members to a set, and returns how many are new.',
     run: onLeader((call, keys) => addMembers(call, keys, call.args[1]!, call.args.slice(2))),
@@ -176,7 +176,7 @@ export const SET_COMMANDS = commandGroup('set', [
     name: 'srem',
     arity: -3,
     keys: oneKey('RW delete'),
-    traits: ELEMENT_UPDATE,
+    traits: MERGEABLE_UPDATE,
     syntax: 'key member [member ...]',
     summary: 'Removes members, and the key with its last member.',
     run: onLeader(({ args }, keys) => removeMembers(keys, args[1]!, args.slice(2))),

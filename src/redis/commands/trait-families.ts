@@ -14,13 +14,23 @@ export const STRING_READ: RowTraits = {
 };
 
 /** Replaces one string regardless of its value, like SETEX. */
-export const STRING_OVERWRITE: RowTraits = { ...STRING_READ, touchesKeys: false };
+export const STRING_OVERWRITE: RowTraits = {
+  ...STRING_READ,
+  touchesKeys: false,
+  isMergeable: true,
+};
 
 /** Changes one string or expiry depending on its value, like INCR. */
 export const KEY_EDIT: RowTraits = { ...STRING_READ, order: 'leader' };
 
-/** Adds to one string without overwriting anything, like INCR. */
+/** Adds to one string without overwriting anything, like APPEND. */
 export const ADDING_EDIT: RowTraits = { ...KEY_EDIT, onlyAdds: true };
+
+/** Adds a number to one string, like INCR. */
+export const INCREMENT: RowTraits = { ...ADDING_EDIT, isMergeable: true };
+
+/** Changes the expiry of one key, like EXPIRE. */
+export const EXPIRY_CHANGE: RowTraits = { ...KEY_EDIT, hasShortReply: true, isMergeable: true };
 
 /** Inspects one key without using it, like TTL. */
 export const KEY_INSPECTION: RowTraits = { ...STRING_READ, touchesKeys: false };
@@ -49,6 +59,12 @@ export const ADDITION: RowTraits = { ...ONE_KEY_ON_LEADER, onlyAdds: true };
 
 /** Sets or removes elements of one collection without returning any, like HSET. */
 export const ELEMENT_UPDATE: RowTraits = { ...ONE_KEY_ON_LEADER, hasShortReply: true };
+
+/** Like ADDITION, for the elements of a hash, a set or a sorted set, like HINCRBY. */
+export const MERGEABLE_ADDITION: RowTraits = { ...ADDITION, isMergeable: true };
+
+/** Like ELEMENT_UPDATE, without a condition, in a hash, a set or a sorted set. */
+export const MERGEABLE_UPDATE: RowTraits = { ...ELEMENT_UPDATE, isMergeable: true };
 
 /** Lists the elements of one collection, like HGETALL. */
 export const ELEMENT_LISTING: RowTraits = { ...ONE_KEY_ON_LEADER, hasCacheableReply: true };

@@ -142,6 +142,11 @@ interface SpecialTraits {
   readonly onlyAdds: boolean;
   /** Its reply is a number, an id or a status, whatever its key holds. Default: `onlyAdds`. */
   readonly hasShortReply: boolean;
+  /**
+   * Whether concurrent calls in different data centers have a meaningful merge, so that an
+   * active-active keyspace runs them without the log (routing/direct-keys.ts).
+   */
+  readonly isMergeable: boolean | ((args: Words) => boolean);
   /** It can write the largest value with a few bytes. */
   readonly growsValue: boolean;
   /** It may write in several steps, which a snapshot must not separate. */
@@ -226,6 +231,7 @@ export function completeTraits(row: RowTraits): Traits {
     isClusterWide: row.isClusterWide ?? false,
     onlyAdds: row.onlyAdds ?? false,
     hasShortReply: row.hasShortReply ?? row.onlyAdds ?? false,
+    isMergeable: row.isMergeable ?? false,
     growsValue: row.growsValue ?? false,
     writesInSteps: row.writesInSteps ?? false,
     readsDestination: row.readsDestination,

@@ -72,6 +72,7 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
   readonly #call: ClientCall;
   readonly #transaction: OpenTransaction;
   readonly #receiver: ReplyReceiver | undefined;
+  readonly #hasFailedWatch: boolean;
   #local: LocalCommands | undefined;
 
   constructor(call: ClientCall, transaction: OpenTransaction, receiver: ReplyReceiver | undefined) {
@@ -79,6 +80,7 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
     const keyspace = transaction.keyspace ?? session.keyspace;
     this.watched = session.watched.size === 0 ? NOT_WATCHING : [...session.watched.values()];
     this.#call = keyspace === call.keyspace ? call : { ...call, keyspace };
+    this.#hasFailedWatch = session.hasFailedWatch;
     this.#transaction = transaction;
     this.#receiver = receiver;
   }
@@ -110,6 +112,7 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
   run(): MaybePromise<Reply> {
     const { isBroken, unsupportedError, usedCommands } = this.#transaction;
     if (isBroken) return error(`${ABORTED} ${unsupportedError}`.trimEnd());
+    if (this.#hasFailedWatch) return NULL_ARRAY;
     for (const { isSwapped } of this.watched) if (isSwapped) return NULL_ARRAY;
     for (const { key, keyspace } of this.watched) {
       if (keyspace !== this.#call.keyspace) return OTHER_KEYSPACE;

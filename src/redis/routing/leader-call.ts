@@ -12,7 +12,8 @@
 // then coordinates the next attempt.
 //
 // A command that uses the leader only for its order or atomicity, such as GET or MSET, runs on this
-// node if the log fails to execute it.
+// node if the log fails to execute it. In an active-active keyspace, a mergeable command runs on a
+// primary of this data center instead of the leader (direct-keys.ts).
 
 import { assert } from '../../base/assert.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
@@ -51,6 +52,7 @@ import type { OpenCommand } from '../services/pubsub/open-commands.ts';
 import type { Topics } from '../services/pubsub/topics.ts';
 import { recordWrite } from '../sessions/session.ts';
 import { ClientCommand, SILENCE } from './client-command.ts';
+import { findDirectKey } from './direct-keys.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
 import { findLocalReadKeyspace, runLocalRead } from './local-reads.ts';
 import { findExpectedTopics } from './publishing-commands.ts';
@@ -113,6 +115,7 @@ type FailedOutcome = Exclude<SubmittedOutcome, { kind: 'executed' | 'direct' }>;
 class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   readonly call: ClientCall;
   topics: Topics;
+  directKey: Buffer | undefined;
   readonly #work: LeaderWork;
   #message: TransactionMessage;
   /** Stands for a message that is too large to be sent (oversized-messages.ts). */
@@ -133,6 +136,9 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     this.topics = findExpectedTopics(call, work);
     this.#work = work;
     this.#message = describeWork(call, work);
+    const isActiveActive = keyspaceAt(call.store.keyspaces, call.keyspace)?.isActiveActive;
+    const mayBeDirect = isActiveActive && this.#message.length <= TRANSACTION_BYTES_MAX;
+    this.directKey = mayBeDirect ? findDirectKey(call, work) : undefined;
   }
 
   get keyspace(): KeyspaceNumber {
@@ -182,7 +188,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   get isOrderedByKey(): boolean {
     const { command, keyspace, store } = this.call;
     const { isPlain, multi, script } = this.#work;
-    if (isPlain) return true;
+    if (isPlain || this.directKey !== undefined) return true;
     if ((multi ?? script ?? command.keys.find ?? this.#message.otherSlot) !== undefined)
       return false;
     return keyspaceAt(store.keyspaces, keyspace)?.order === 'key';
@@ -251,7 +257,10 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     this.topics = findExpectedTopics(this.call, this.#work);
     this.#message = describeWork(this.call, this.#work);
     this.#message.flags |= keptFlags;
-    if (this.#declineCount > 0) this.#message.flags |= FLAG.mayWait;
+    if (this.#declineCount > 0) {
+      this.#message.flags |= FLAG.mayWait;
+      this.directKey = undefined;
+    }
     return this.#send();
   }
 

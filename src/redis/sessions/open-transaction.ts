@@ -54,6 +54,8 @@ export interface TransactionState {
   transaction: OpenTransaction | undefined;
   /** Maps keyspace and key to the state in which WATCH found the key. */
   readonly watched: Map<string, WatchedKey>;
+  /** Whether WATCH could not read a key of an active-active keyspace, so that EXEC must fail. */
+  hasFailedWatch: boolean;
 }
 
 const QUEUED = simple('QUEUED');
@@ -193,7 +195,9 @@ export function watchedBytes(key: Buffer): number {
   return 2 * key.length + 2 * ARGUMENT_BYTES;
 }
 
-export function unwatchAll({ watched }: TransactionState): void {
+export function unwatchAll(state: TransactionState): void {
+  const { watched } = state;
+  state.hasFailedWatch = false;
   if (watched.size === 0) return;
   for (const { key, memory } of watched.values()) memory.take(-watchedBytes(key));
   watched.clear();

@@ -168,6 +168,7 @@ export function newSession(
     refusedKeyspace: undefined,
     transaction: undefined,
     watched: new Map(),
+    hasFailedWatch: false,
     replyMode: 'on',
     isNoEvict: false,
     isNoTouch: false,

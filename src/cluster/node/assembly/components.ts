@@ -13,6 +13,7 @@ import { LeaderClocks } from '../../../dynamo/protocol/leader-clocks.ts';
 import type { RunOnPages } from '../../../dynamo/protocol/messages/page-commands.ts';
 import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
 import { callPeer } from '../../../dynamo/protocol/peers.ts';
+import type { UpdateDirectly } from '../../../dynamo/replication/coordinator/leader-path.ts';
 import { Replica } from '../../../dynamo/replication/replica/replica.ts';
 import {
   completeContext,
@@ -164,7 +165,10 @@ export class Components {
     this.foreignClusters = this.#createForeignClusters(options);
     this.merger = new Merger(host);
     const clocks = new LeaderClocks(context);
-    this.log = new ReplicatedLog(context, { clocks, merger: this.merger }, options);
+    const updateDirectly: UpdateDirectly = (update) => {
+      return this.replication.coordinator.directUpdates.run(update);
+    };
+    this.log = new ReplicatedLog(context, { clocks, merger: this.merger, updateDirectly }, options);
     const flushes = new FlushMember(context);
     const requestWithin = this.#createRequestSender.bind(this);
     const sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);

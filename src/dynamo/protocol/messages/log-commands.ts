@@ -119,9 +119,10 @@ export type Result =
 /**
  * `refused`: the command was not executed, and may be sent again. `late`: it was not executed in
  * time. `unknown`: it may or may not take effect. `waited`: it has waited without effect. `large`:
- * it was refused, and should be sent again alone and with more time.
+ * it was refused, and should be sent again alone and with more time. `needs-log`: it was
+ * not run as a direct write, and should be sent to the leader.
  */
-type Unfinished = 'refused' | 'late' | 'unknown' | 'waited' | 'large';
+type Unfinished = 'refused' | 'late' | 'unknown' | 'waited' | 'large' | 'needs-log';
 
 export interface ForwardedCommand {
   readonly command: Command;
@@ -135,6 +136,8 @@ export interface ForwardedCommand {
   readonly home: string;
   /** Whether the command has had the result `large`. */
   readonly isLarge: boolean;
+  /** Set if the receiver is to run the command as a direct write. See ProposalRequest. */
+  readonly directKey?: Buffer | undefined;
   /** See Issuer. */
   readonly cutoff?: HybridTime | undefined;
   /** Identifies this transmission of the command, which left its first node `ageMs` earlier. */
@@ -187,12 +190,14 @@ const RESULTS = [
   'waited',
   'large',
   'ranked',
+  'needs-log',
 ] as const;
 /** The flags of a command. The value 2 is reserved, and ignored. */
 const HAS_HOME = 1;
 const IS_LARGE = 4;
 const HAS_CUTOFF = 8;
 const HAS_HOME_CHECK = 16;
+const IS_DIRECT = 32;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
 /** Precedes a receipt in place of 0, for the previous receipt, or 1, for a new receipt. */
@@ -223,11 +228,14 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.varint(leftMs);
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
     // Nearly all commands of a message have the same home.
-    const flags = (home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : 0);
+    const { directKey } = forwarded;
+    const flags =
+      (home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : 0) | (directKey ? IS_DIRECT : 0);
     w.u8(flags | (cutoff === undefined ? 0 : HAS_CUTOFF) | (homeCheck ? HAS_HOME_CHECK : 0));
     if (home !== lastHome) w.text(home);
     if (cutoff !== undefined) w.varint(cutoff);
     if (homeCheck !== undefined) writeCheck(w, homeCheck);
+    if (directKey !== undefined) w.bytes(directKey);
     lastHome = home;
     writeCommand(w, command);
   }
@@ -249,8 +257,10 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
     const isLarge = (flags & IS_LARGE) !== 0;
     const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
     const homeCheck = flags & HAS_HOME_CHECK ? readCheck(r) : undefined;
+    const directKey = flags & IS_DIRECT ? r.bytes() : undefined;
     const command = readCommand(r);
     const forwarded = { stream, leftMs, termMax, home, isLarge, cutoff, attempt, command };
+    if (directKey !== undefined) return { ...forwarded, directKey };
     return homeCheck === undefined ? forwarded : { ...forwarded, homeCheck };
   });
   r.end();

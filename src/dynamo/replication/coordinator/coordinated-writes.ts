@@ -249,7 +249,7 @@ export class CoordinatedWrites {
   async learn(keyspace: Keyspace, at: KeyAt): Promise<void> {
     const located = this.#placement.locatedAt(keyspace, at);
     const need = this.#placement.limitedToAlive(this.#placement.needOfSide({}, keyspace), located);
-    await this.#readIntoCopy(located, { need, deadlineMs: this.#placement.deadline() });
+    await this.readIntoCopy(located, { need, deadlineMs: this.#placement.deadline() });
   }
 
   /**
@@ -304,7 +304,7 @@ export class CoordinatedWrites {
     const { replica, view } = this.#context;
     const { at, keyspace } = located;
     const { deadlineMs, need } = options;
-    const read = await this.#readIntoCopy(located, { need: fromAny(1), after: missed, deadlineMs });
+    const read = await this.readIntoCopy(located, { need: fromAny(1), after: missed, deadlineMs });
     if (read.kind === 'no-answer') return indeterminateOutcome(need);
     const put = { dot: minted.dot, version: readVersion(new ByteReader(minted.object)) };
     const repeat = planRepeat(keyspace, read.object, put, missed, view.wallMs());
@@ -317,7 +317,7 @@ export class CoordinatedWrites {
   }
 
   /** Reads a quorum and merges the result into the local copy. */
-  async #readIntoCopy(
+  async readIntoCopy(
     { keyspace, at }: LocatedKey,
     options: QuorumReadOptions,
   ): Promise<ReadResult> {
@@ -353,12 +353,12 @@ export class CoordinatedWrites {
     if (request.condition === 'unchanged' && !isMerged) {
       // The write is ordered after the local copy, so that copy must include the version that the
       // client has read.
-      const read = await this.#readIntoCopy(located, { need, deadlineMs, after: request.context });
+      const read = await this.readIntoCopy(located, { need, deadlineMs, after: request.context });
       if (read.kind === 'read') return this.#writeOver(request, located, read.object, options);
       if (!read.isBehind) return notAppliedAfter(read);
       options.mayDerive = false;
     }
-    const read = await this.#readIntoCopy(located, { need, deadlineMs });
+    const read = await this.readIntoCopy(located, { need, deadlineMs });
     if (read.kind === 'no-answer') return notAppliedAfter(read);
     return this.#writeOver(request, located, read.object, options);
   }

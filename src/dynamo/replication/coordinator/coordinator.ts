@@ -14,7 +14,8 @@
 //
 // A write that depends on the old value goes to the replicated log
 // (leader/replicated-log.ts). Without a majority it is a direct write: the first live
-// primary reads whom it can, and continues like PUT, if register/split-rules.ts allows that.
+// primary reads whom it can, and continues like PUT, if register/split-rules.ts allows that. In an
+// active-active keyspace, such writes are always direct (direct-updates.ts).
 //
 // This file routes requests. request-placement.ts finds their replicas and quorums, and
 // coordinated-writes.ts runs a write once it has reached its coordinator.
@@ -64,10 +65,12 @@ import { RequestPlacement } from '../quorum/request-placement.ts';
 import { isRequestError } from '../quorum/retry-rules.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import { isMajorityRead } from '../register/read-rules.ts';
+import { findDirectKey } from '../register/split-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { hasPagedString } from '../strings/string-assembly.ts';
 import { StringReads } from '../strings/string-reads.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
+import { DirectUpdates } from './direct-updates.ts';
 import { type MayEvict, type Tombstone, writeEviction } from './eviction-write.ts';
 import type { LeaderPath, Routing } from './leader-path.ts';
 import { editOptimistically } from './optimistic-edits.ts';
@@ -95,6 +98,7 @@ export class Coordinator {
   readonly ownDisk: DeadlineSweep;
   readonly #writer: CoordinatedWrites;
   readonly stores: StoreBatches;
+  readonly directUpdates: DirectUpdates;
   readonly #log: LeaderPath;
   readonly #strings: StringReads;
 
@@ -112,6 +116,7 @@ export class Coordinator {
     const { ownDisk, reader, stores } = this;
     const dependencies = { merger, placement: this.#placement, reader, ownDisk, stores };
     this.#writer = new CoordinatedWrites(context, dependencies);
+    this.directUpdates = new DirectUpdates(context, { ...dependencies, writer: this.#writer });
   }
 
   /** See writeEviction(). */
@@ -204,8 +209,12 @@ export class Coordinator {
     }
   }
 
-  /** Whether a read follows the rules of register/. Without a majority it stays available. */
+  /**
+   * Whether a read follows the rules of register/. Without a majority it stays available.
+   * In an active-active keyspace, it never asks the leader.
+   */
   #isAtomic({ keyspace, primaries }: LocatedKey, need: QuorumRequirement): boolean {
+    if (keyspace.isActiveActive) return false;
     const clause = { needed: majority(keyspace.n) };
     const hasMajority = countAlive(this.#context.view, primaries, clause) >= clause.needed;
     return hasMajority && isMajorityRead(keyspace, need);
@@ -278,7 +287,8 @@ export class Coordinator {
   proposeWrite(request: IssuedWrite, onOutcome: (outcome: WriteOutcome | Failure) => void): void {
     const { at, keyspace } = this.#placement.locate(request);
     const direct = keyspace.isLinearizable ? undefined : () => this.#writeWithoutMajority(request);
-    this.#log.proposeWrite(request, { slot: at.slot, direct }, onOutcome);
+    const directKey = findDirectKey(keyspace, request);
+    this.#log.proposeWrite(request, { slot: at.slot, direct, directKey }, onOutcome);
   }
 
   async #writeLogged(
@@ -292,7 +302,8 @@ export class Coordinator {
     }
     // This throws if the consistency level is impossible.
     this.#placement.needOfSide(request, keyspace);
-    return await this.#log.write(request, { slot, direct, lateMs });
+    const directKey = findDirectKey(keyspace, request);
+    return await this.#log.write(request, { slot, direct, directKey, lateMs });
   }
 
   /**

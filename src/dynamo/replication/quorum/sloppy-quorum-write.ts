@@ -51,6 +51,9 @@ export interface SloppyQuorumOptions {
   readonly ownDisk: DeadlineSweep;
 }
 
+/** Unless it `crossesLinks`, it gets only members of this data center. */
+type CopySender = RequestSender & { readonly crossesLinks?: boolean };
+
 /** How long a write that has reached W only with fallback copies keeps waiting for primaries. */
 const PRIMARIES_WAIT_MS = 250;
 
@@ -114,8 +117,8 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   /** Called once, when no response is outstanding. */
   protected abstract onComplete(): void;
 
-  /** Sends the request to other primaries, through `via` if they are all in this data center. */
-  protected sendToPrimaries(members: readonly MemberIndex[], via: RequestSender): void {
+  /** Sends the request to other primaries, through `via` if it can reach them all. */
+  protected sendToPrimaries(members: readonly MemberIndex[], via: CopySender): void {
     const grant = this.#findLease()?.grant;
     if (grant === undefined) {
       this.#send(members, via);
@@ -142,9 +145,10 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
       : leases.findActiveAt({ keyspace: keyspace.number, slot });
   }
 
-  #send(members: readonly MemberIndex[], via: RequestSender): void {
+  #send(members: readonly MemberIndex[], via: CopySender): void {
     if (members.length === 0) this.#options.ownDisk.add(this);
-    else if (areLocal(this.context.view, members)) via.sendRequest(members, this);
+    else if (via.crossesLinks || areLocal(this.context.view, members))
+      via.sendRequest(members, this);
     else sendAcrossDataCenters(this.context, members, this);
   }
 

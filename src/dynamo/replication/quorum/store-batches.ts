@@ -15,7 +15,12 @@ import type {
   Reply,
   StoreRequest,
 } from '../../protocol/messages/messages.ts';
-import type { OutgoingRequest, PeerResponse, RelayableCall } from '../../protocol/peers.ts';
+import type {
+  OutgoingRequest,
+  PeerResponse,
+  Priority,
+  RelayableCall,
+} from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** A store request whose object may be batched with other objects. */
@@ -24,6 +29,8 @@ interface BatchableStore extends OutgoingRequest {
 }
 
 interface StoreSender {
+  /** Whether it takes members of other data centers too, and relays the batches to them. */
+  readonly crossesLinks?: boolean;
   sendRequest(members: readonly MemberIndex[], call: RelayableCall): void;
 }
 
@@ -45,6 +52,10 @@ export class StoreBatches {
     this.#sender = sender;
   }
 
+  get crossesLinks(): boolean {
+    return this.#sender.crossesLinks === true;
+  }
+
   /** Like Peers.sendRequest(), but sends the request in a batch at the end of the tick. */
   sendRequest(members: readonly MemberIndex[], call: BatchableStore): void {
     const { clock, requestMs } = this.#context;
@@ -57,7 +68,7 @@ export class StoreBatches {
       this.#sender.sendRequest(members, call);
       return;
     }
-    const name = `${keyspace}:${members}`;
+    const name = `${keyspace}:${members}:${this.crossesLinks ? call.priority : ''}`;
     let batch = this.#batches.get(name);
     if (batch === undefined || batch.items.length >= BATCH_BYTES_MAX) {
       batch?.send();
@@ -88,6 +99,7 @@ class StoreBatch implements RelayableCall {
   /** The batched requests, by item index. */
   readonly #pendingRequests: BatchableStore[] = [];
   #responseCount = 0;
+  onOverdue?: () => void;
 
   constructor(
     sender: StoreSender,
@@ -97,10 +109,18 @@ class StoreBatch implements RelayableCall {
     this.#sender = sender;
     this.#members = members;
     this.#keyspace = keyspace;
+    if (!sender.crossesLinks) return;
+    this.onOverdue = () => {
+      for (const call of this.#pendingRequests) call.onOverdue?.();
+    };
   }
 
   get request(): CopiesRequest {
     return { kind: 'store-many', keyspace: this.#keyspace, items: this.items.view() };
+  }
+
+  get priority(): Priority | undefined {
+    return this.#sender.crossesLinks ? this.#pendingRequests[0]?.priority : undefined;
   }
 
   add(key: KeySpan, call: BatchableStore): void {

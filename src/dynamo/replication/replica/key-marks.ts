@@ -213,7 +213,11 @@ export class KeyMarks {
    */
   whenApplied(at: KeyAt, options: WaitOptions = {}): Promise<void> | undefined {
     const marks = this.#marks.size === 0 ? undefined : this.#marksOf(this.#span.of(at));
-    return marks && this.#wait(marks, options);
+    if (marks === undefined) return undefined;
+    // No data center of an active-active keyspace may depend on a leader that it cannot reach.
+    const isLocal =
+      this.#context.view.keyspace(at.keyspace).isActiveActive && !options.needsMajority;
+    return this.#wait(marks, isLocal ? { ...options, isWeak: true } : options);
   }
 
   /** Like whenApplied(), for a request that compares all keys of a keyspace. */

@@ -33,7 +33,7 @@ import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
-import type { StoredObject } from '../../causality/stored-object.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import { isErasable } from '../../objects/watermark-rules.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
@@ -45,6 +45,7 @@ import { judgePut } from '../register/put-rules.ts';
 import { CopyObservers } from './copy-observers.ts';
 import type { PutOptions } from './copy-writer.ts';
 import { CopyWriter, isUnwritten, NO_HINTS, type StorageOptions } from './copy-writer.ts';
+import type { DirectCopy } from './direct-copy.ts';
 import { ExpiryMarks } from './expiry/expiry-marks.ts';
 import type { ImmediatePut } from './fast-path-copies.ts';
 import { FastPathCopies, ON_DISK } from './fast-path-copies.ts';
@@ -112,6 +113,11 @@ export interface WriteDurability {
   readonly sequence: number;
   /** Resolves when that write is durable; undefined if nothing had to be written. */
   readonly durable?: Promise<void> | undefined;
+}
+
+/** The copy on which direct writes have changed nothing. */
+interface Unchanged extends WriteDurability {
+  readonly kind: 'unchanged';
 }
 
 /** The state of this copy after a merge. */
@@ -259,6 +265,35 @@ export class Replica {
       const applied = this.#apply(keyspace, at, ready, { source, hints });
       if (tentativeUntil !== undefined) this.tentative.add(at, tentativeUntil);
       return applied;
+    });
+    return thenOrNow(result, (each) => each ?? writeAgain());
+  }
+
+  /**
+   * Lets `change` write to the local copy of a key in an active-active keyspace, and stores the
+   * result. Throws or rejects with the errors of `change` and of Engine.write.
+   */
+  writeDirectly(
+    keyspace: Keyspace,
+    at: KeyAt,
+    change: (copy: DirectCopy) => void,
+  ): MaybePromise<LocallyAppliedWrite | Unchanged> {
+    const { actor } = this.#context;
+    const writeAgain = () => this.writeDirectly(keyspace, at, change);
+    if (actor.isStale) return actor.renewed().then(writeAgain);
+    const result = this.#withKeyLock(at, (stored): LocallyAppliedWrite | Unchanged | undefined => {
+      const copy = this.#builder.openDirectCopy(keyspace, at, stored);
+      if (copy === undefined) return undefined;
+      const known = copy.object;
+      change(copy);
+      const after = copy.object;
+      if (after === known) return { kind: 'unchanged', sequence: stored?.sequence ?? 0 };
+      if (stored !== undefined) this.writtenSlots.noteDerivedWrite(at.keyspace);
+      const before = stored === undefined ? EMPTY_OBJECT : known;
+      const step = { before, after, encoded: encodeObject(after) };
+      const { dot } = after.siblings[0] as Sibling;
+      const ready = { kind: 'ready', dot, previous: undefined, step } as const;
+      return this.#apply(keyspace, at, ready, { source: 'direct-write' });
     });
     return thenOrNow(result, (each) => each ?? writeAgain());
   }

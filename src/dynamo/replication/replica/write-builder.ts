@@ -44,6 +44,7 @@ import type { IssuedWrite, LiveValue } from '../../protocol/request.ts';
 import type { Issuer } from '../../protocol/write-guard.ts';
 import { readsMajority } from '../register/split-rules.ts';
 import type { ObjectChange } from './copy-writer.ts';
+import { DirectCopy } from './direct-copy.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RunningLoads } from './recovery/running-loads.ts';
@@ -198,6 +199,21 @@ export class WriteBuilder {
     const encoded = encodeChecked(keyspace, object, sizeBefore);
     const before = stored === undefined ? EMPTY_OBJECT : known;
     return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
+  }
+
+  /** Returns the copy for a batch of direct writes, unless this actor must be replaced first. */
+  openDirectCopy(
+    keyspace: Keyspace,
+    at: KeyAt,
+    stored: Stored | undefined,
+  ): DirectCopy | undefined {
+    const known = this.#watermarks.objectOf(at, stored?.value);
+    if (this.#actor.learn(known.context) || this.#actor.isStale) return undefined;
+    return new DirectCopy(known, {
+      keyspace,
+      nowMs: this.#view.wallMs(),
+      authorOf: (write) => this.#authorOf(at, write, write.issuer),
+    });
   }
 
   /** Throws STALE_WRITE. */

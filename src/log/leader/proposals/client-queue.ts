@@ -206,10 +206,10 @@ export class ClientQueue implements ProposalQueue {
     if (++this.#openCount === 1) this.setWatched(true);
   }
 
-  noteRefused(proposal: Proposal): void {
+  /** A proposal that leaves again in another way, such as a large proposal, needs no pause. */
+  noteRefused(proposal: Proposal, pauses: boolean): void {
     this.#noteUnsuspended(proposal);
-    // A large proposal waits on its leader instead.
-    this.#isRetry ||= !this.isBehindRefusal(proposal) && !proposal.isLarge;
+    this.#isRetry ||= !this.isBehindRefusal(proposal) && pauses;
     this.#noteClosed();
   }
 

@@ -80,7 +80,7 @@ export interface ProposalQueue {
   setWatched(isWatched: boolean): void;
   noteSubmitted(proposal: Proposal): void;
   noteOpened(proposal: Proposal): void;
-  noteRefused(proposal: Proposal): void;
+  noteRefused(proposal: Proposal, pauses: boolean): void;
   noteDeclined(proposal: Proposal): void;
   noteFinished(result: ProposalResult, wasOpen: boolean): void;
 }
@@ -94,7 +94,7 @@ type State =
   | 'queued'
   /** Another node or the submitter runs it, and reports in time. */
   | 'sent'
-  /** Its result depends on whether an entry is committed. */
+  /** Its result depends on whether an entry is committed, or a direct write is stored. */
   | 'logged'
   | 'done';
 
@@ -120,6 +120,10 @@ export class Proposal {
   activeSinceMs = 0;
   /** The monotonic time at which the proposal last left the queue on its client's node. */
   departedMs = Number.POSITIVE_INFINITY;
+  /** See ProposalRequest. It is cleared when the command turns out to need the log. */
+  directKey: Buffer | undefined;
+  /** Whether the proposal has last left its client queue as a direct write. */
+  isDirect = false;
   /** Whether the proposal travels alone and has more time; see refuseAsLarge(). */
   isLarge = false;
   /** Whether this is a waiter whose client has stopped waiting. It does not leave again. */
@@ -239,6 +243,8 @@ export class Proposal {
     this.#submitter = submitter;
     this.command = command;
     this.request = request;
+    this.directKey = request.directKey;
+    this.isDirect = this.directKey !== undefined;
     this.isLarge = false;
     this.hasWritten = false;
     this.result = undefined;
@@ -292,6 +298,17 @@ export class Proposal {
     this.queue.noteFinished(result, wasOpen);
   }
 
+  /** Takes the result of a direct write, which may return the proposal to its client queue. */
+  conclude(result: Result): void {
+    if (!this.isOpen) return;
+    if (result.kind === 'refused') this.refuse();
+    else if (result.kind !== 'needs-log' || this.queue.kind === 'forwarded') this.finish(result);
+    else {
+      this.directKey = undefined;
+      this.#return(false, { pauses: false });
+    }
+  }
+
   /** Returns a proposal that was not executed to its client queue. */
   refuse(): void {
     if (this.isCancelled) this.finish({ kind: 'waited' });
@@ -306,7 +323,7 @@ export class Proposal {
     this.#return(true);
   }
 
-  #return(isLarge: boolean): void {
+  #return(isLarge: boolean, { pauses = !isLarge } = {}): void {
     assert(this.#state !== 'preparing', 'only a submitted proposal is refused');
     if (!this.isOpen) return;
     if (this.queue.kind === 'forwarded') {
@@ -319,11 +336,11 @@ export class Proposal {
     this.budgetMs += extraMs;
     this.deadlineMs += extraMs;
     this.isLarge = isLarge;
-    this.wasRefused ||= !isLarge;
+    this.wasRefused ||= pauses;
     this.hasWritten = false;
     this.queue.refuseAfter(this);
     this.#state = 'waiting';
-    this.queue.noteRefused(this);
+    this.queue.noteRefused(this, pauses);
   }
 
   /** Ends a proposal that may have been executed, but whose result is lost. */

@@ -100,6 +100,7 @@ export class CoordinatedWindows {
 }
 
 function isOrdinaryTransaction(proposal: Proposal): boolean {
+  if (proposal.directKey !== undefined) return false;
   return proposal.command.kind === 'transaction' && waitOf(proposal) === undefined;
 }
 

@@ -135,6 +135,35 @@ export class Forwarding {
   }
 
   /**
+   * Sends direct writes of one group to a primary. Nothing remembers their replies, so a write that
+   * may have arrived is never sent again. Resolves with false if the member has run none of them.
+   */
+  async sendDirect(
+    group: Group,
+    member: MemberIndex,
+    proposals: readonly Proposal[],
+  ): Promise<boolean> {
+    const { clocks, replies } = this.#dependencies;
+    const sent = proposals.map((proposal) => {
+      proposal.markSent();
+      return { proposal, attempt: replies.newAttempt() };
+    });
+    const response = await this.#request(group, member, sent, { termMax: Infinity });
+    const results = response.kind === 'log-executed' && (await this.#resultsOf(member, response));
+    if (results && results.length === proposals.length) {
+      if (results.some(({ kind }) => kind === 'refused' || kind === 'late')) clocks.refresh(member);
+      for (const [index, result] of results.entries()) proposals[index]?.conclude(result);
+      return results.some(({ kind }) => kind !== 'refused');
+    }
+    const wasSent = response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
+    for (const proposal of proposals) {
+      if (wasSent) proposal.abandon();
+      else proposal.refuse();
+    }
+    return false;
+  }
+
+  /**
    * Waits until this node's data center has the writes. Returns the results of the writes that do
    * not get there in time. `needs` has the copies that the leader may have left to this node.
    */
@@ -193,6 +222,7 @@ export class Forwarding {
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
         const { cutoff } = proposal.issuer;
         const sent = { command, stream, leftMs, termMax: ownMax, home, isLarge, cutoff, attempt };
+        if (proposal.isDirect) return { ...sent, directKey: proposal.directKey };
         return index === 0 && forwardedCheck ? { ...sent, homeCheck: forwardedCheck } : sent;
       }),
     );
@@ -202,7 +232,10 @@ export class Forwarding {
     };
     if (isHeld) return this.#hold(member, waiter, build);
     const budgetMs = longestMs + TRANSIT_GRACE_MS;
-    const onUnanswered = () => this.#warnMembers(group, member);
+    // The members of a group need no warning about a primary that is not their leader.
+    const onUnanswered = waiter.proposal.isDirect
+      ? undefined
+      : () => this.#warnMembers(group, member);
     return clocks.forward(member, build, budgetMs, { endsOnSilence: true, onUnanswered });
   }
 

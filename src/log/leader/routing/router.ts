@@ -1,5 +1,6 @@
 // Takes proposals from their client queues to the leaders of their groups, at the end of each
-// event-loop tick, and ends the proposals whose time is up.
+// event-loop tick, and ends the proposals whose time is up. The mergeable commands of an
+// active-active keyspace go to a primary in this data center instead (direct/).
 
 import { assert } from '../../../base/assert.ts';
 import type { Timer } from '../../../base/host/host.ts';
@@ -22,6 +23,9 @@ import type { CommandStream } from '../../../dynamo/protocol/request.ts';
 import { createPeerIssuer } from '../../../dynamo/protocol/write-guard.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
+import type { DirectExecutor } from '../direct/direct-executor.ts';
+import type { DirectPrimaries } from '../direct/direct-primaries.ts';
+import { MixedWindow } from '../direct/mixed-window.ts';
 import { findRefusalOfEntries } from '../execution/disk-health.ts';
 import { Executor } from '../leadership/executor.ts';
 import type { Group } from '../log/group.ts';
@@ -65,14 +69,22 @@ export interface RouterDependencies {
   readonly forwarding: Forwarding;
   readonly homeChecks: HomeChecks;
   readonly coordination: Coordination;
+  readonly directExecutor: DirectExecutor;
+  readonly directPrimaries: DirectPrimaries;
   /** Returns whether enough members seem alive for the log to execute the proposal. */
   readonly isAvailable: (proposal: Proposal, group: Group) => boolean;
 }
 
 interface Outgoing {
+  readonly group: Group;
+  /** The primary that gets direct writes. Undefined for a message to the leader. */
+  readonly primary: MemberIndex | undefined;
   readonly proposals: Proposal[];
   bytes: number;
 }
+
+/** The messages of one tick, by their group, or by a name if they have direct writes. */
+type Messages = Map<Group | string, Outgoing>;
 
 export class Router implements QueueRouter {
   readonly #dependencies: RouterDependencies;
@@ -164,13 +176,15 @@ export class Router implements QueueRouter {
     const forwardedCheck = commands[0]?.homeCheck;
     const homeCheck = forwardedCheck && HomeCheck.decode(request.keyspace, forwardedCheck, sentMs);
     const proposals = commands.map(
-      ({ attempt, command, cutoff, home, isLarge, leftMs, stream, termMax }) => {
+      ({ attempt, command, cutoff, directKey, home, isLarge, leftMs, stream, termMax }) => {
         if (stream !== lastStream) queue = new ClientQueue('forwarded');
         lastStream = stream;
         queue.router = this;
         const proposal = new Proposal();
         queue.add(proposal);
         proposal.submit(command, request, submitter);
+        proposal.directKey = directKey;
+        proposal.isDirect = directKey !== undefined;
         proposal.home = home;
         proposal.deadlineMs = sentMs + leftMs;
         proposal.departedMs = sentMs - attempt.ageMs;
@@ -202,7 +216,8 @@ export class Router implements QueueRouter {
     if (guard.mustWait(createPeerIssuer(sentMs), delayMs) && proposals.some(mustWait)) {
       for (const proposal of proposals) proposal.refuse();
     }
-    this.#send(group, proposals, from);
+    if (proposals[0]?.isDirect) this.#dependencies.directExecutor.enqueue(proposals);
+    else this.#send(group, proposals, from);
     return promise;
   }
 
@@ -233,7 +248,7 @@ export class Router implements QueueRouter {
     }
     const queues = this.#ready;
     this.#ready = [];
-    const messages = new Map<Group, Outgoing>();
+    const messages: Messages = new Map();
     const nowMs = this.#dependencies.context.clock.monotonicMs();
     let takenBytes = 0;
     for (const queue of queues) {
@@ -241,33 +256,45 @@ export class Router implements QueueRouter {
       queue.scheduling = 'none';
       takenBytes += this.#takeWindow(queue, messages, nowMs);
       if (takenBytes < MESSAGE_BYTES) continue;
-      for (const [group, { bytes, proposals }] of messages) {
-        if (bytes < MESSAGE_BYTES) continue;
-        messages.delete(group);
-        this.#send(group, proposals);
+      for (const [name, message] of messages) {
+        if (message.bytes < MESSAGE_BYTES) continue;
+        messages.delete(name);
+        this.#sendMessage(message);
       }
     }
-    for (const [group, { proposals }] of messages) this.#send(group, proposals);
+    for (const message of messages.values()) this.#sendMessage(message);
   };
+
+  #sendMessage({ group, primary, proposals }: Outgoing): void {
+    const { context, directExecutor, directPrimaries, forwarding } = this.#dependencies;
+    if (primary === undefined) this.#send(group, proposals);
+    else if (primary === context.view.self) directExecutor.enqueue(proposals);
+    else {
+      void forwarding.sendDirect(group, primary, proposals).then((isServed) => {
+        if (!isServed) directPrimaries.avoid(primary);
+      });
+    }
+  }
 
   /**
    * Takes a window, the proposals that leave a client queue together, and adds them to the messages
    * for their groups. Returns their size. A window waits until the previous window has ended,
    * unless both go to the same local executor.
    */
-  #takeWindow(queue: ClientQueue, messages: Map<Group, Outgoing>, nowMs: number): number {
-    const { coordination, isAvailable, leaders } = this.#dependencies;
+  #takeWindow(queue: ClientQueue, messages: Messages, nowMs: number): number {
+    const { context, coordination, directExecutor, isAvailable, leaders } = this.#dependencies;
     const isFollowing = !queue.isIdle;
     let firstGroup: Group | undefined;
     let isOneGroup = true;
     let areOrderedByKey = true;
     let bytes = 0;
+    let mixed: MixedWindow | undefined;
     for (let proposal = queue.peek(nowMs); proposal !== undefined; proposal = queue.peek(nowMs)) {
       if (this.#mayStopLeaders(proposal, nowMs)) {
         proposal.finish({ kind: 'late' });
         continue;
       }
-      if (proposal.wasRefused && this.#failForDisk(proposal)) continue;
+      if (proposal.wasRefused && !proposal.isDirect && this.#failForDisk(proposal)) continue;
       const spansGroups = this.#coordinated.spansGroups(proposal);
       if (queue.isIdle && (spansGroups || this.#coordinated.changesGroupsOften(proposal))) {
         const window = this.#coordinated.take(queue, nowMs);
@@ -290,10 +317,16 @@ export class Router implements QueueRouter {
         this.#countOrdered(proposal);
         break;
       }
-      const executor = leaders.runnerOf(group);
+      if (this.#isActiveActive(proposal)) mixed ??= new MixedWindow();
+      const path = mixed === undefined ? 'log' : mixed.choosePath(proposal);
+      if (path === undefined) break;
+      proposal.isDirect = path === 'direct';
+      const primary = proposal.isDirect ? this.#choosePrimary(proposal, nowMs) : undefined;
+      const ownExecutor = primary === context.view.self ? directExecutor : undefined;
+      const executor = proposal.isDirect ? ownExecutor : leaders.runnerOf(group);
       const isSameExecutor = executor !== undefined && executor === queue.executor;
       if (isFollowing ? !isSameExecutor : bytes >= MESSAGE_BYTES) break;
-      if (!isAvailable(proposal, group)) {
+      if (proposal.isDirect ? primary === undefined : !isAvailable(proposal, group)) {
         if (queue.isIdle) this.#runWithoutLog(proposal);
         if (!queue.isIdle) break;
         firstGroup = undefined;
@@ -304,9 +337,21 @@ export class Router implements QueueRouter {
       queue.isCoordinated = false;
       proposal.departedMs = nowMs;
       proposal.markQueued();
-      bytes += addToMessage(messages, group, proposal);
+      mixed?.add(proposal, path);
+      bytes += addToMessage(messages, { group, primary }, proposal);
     }
     return bytes;
+  }
+
+  /** Whether the proposal uses keys of an active-active keyspace. */
+  #isActiveActive({ command, keyspace }: Proposal): boolean {
+    const { view } = this.#dependencies.context;
+    return usesKeys(command) && view.keyspace(keyspace).isActiveActive === true;
+  }
+
+  #choosePrimary({ command, keyspace }: Proposal, nowMs: number): MemberIndex | undefined {
+    const { slot } = command as { readonly slot: Slot };
+    return this.#dependencies.directPrimaries.choose({ keyspace, slot }, nowMs);
   }
 
   /** Counts a command that order across groups delays, unless its submitter has counted it. */
@@ -341,7 +386,7 @@ export class Router implements QueueRouter {
   /** Lets the submitter run the command, or ends the proposal if the command needs the log. */
   #runWithoutLog(proposal: Proposal): void {
     const { request } = proposal;
-    if (request.runDirectly === undefined) {
+    if (request.runDirectly === undefined || this.#isActiveActive(proposal)) {
       proposal.finish({ kind: 'refused' });
       return;
     }
@@ -439,10 +484,16 @@ function isDone(proposal: Proposal): boolean {
 }
 
 /** Returns the size of the proposal. */
-function addToMessage(messages: Map<Group, Outgoing>, group: Group, proposal: Proposal): number {
+function addToMessage(
+  messages: Messages,
+  { group, primary }: Pick<Outgoing, 'group' | 'primary'>,
+  proposal: Proposal,
+): number {
   const bytes = sizeOf(proposal.command);
-  const message = messages.get(group);
-  if (message === undefined) messages.set(group, { proposals: [proposal], bytes });
+  // A primary runs the direct writes of all its groups, so any of these groups may name the message.
+  const name = primary === undefined ? group : `${proposal.keyspace}:${primary}`;
+  const message = messages.get(name);
+  if (message === undefined) messages.set(name, { group, primary, proposals: [proposal], bytes });
   else {
     message.proposals.push(proposal);
     message.bytes += bytes;

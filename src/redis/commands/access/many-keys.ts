@@ -189,7 +189,9 @@ export class WriteSummary {
       if (this.#worst !== undefined) return writeFailedReply(this.#worst);
       if (this.#thrown !== undefined) throw this.#thrown;
     }
-    const why = this.#thrown?.message ?? `W=${this.#worst?.needed}`;
+    const cause = this.#worst?.kind === 'not-applied' ? this.#worst.why : undefined;
+    // The advice in a cause holds only for its own key.
+    const why = this.#thrown?.message ?? cause?.message.split(';')[0] ?? `W=${this.#worst?.needed}`;
     const numbers = `${this.#failed} of ${this.#keys} keys, ${why}`;
     const advice = 'the others were written: read them back before writing again';
     return error(

@@ -18,6 +18,7 @@ const DELETION: RowTraits = {
   touchesKeys: false,
   fastPath: 'delete',
   hasShortReply: true,
+  isMergeable: true,
 };
 
 const PER_KEY = 'O(N) for N keys';

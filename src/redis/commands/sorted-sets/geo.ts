@@ -48,7 +48,7 @@ import {
   type SearchForm,
 } from './geo-arguments.ts';
 import { readSortedSet, storeScored } from './sorted-set-keys.ts';
-import { addScored } from './sorted-sets.ts';
+import { addScored, isUnconditional } from './sorted-sets.ts';
 
 const TARGET_OPTIONS = ['STORE', 'STOREDIST'];
 const UNITS = 'M|KM|FT|MI';
@@ -111,7 +111,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     name: 'geoadd',
     arity: -5,
     keys: oneKey('RW update'),
-    traits: ELEMENT_UPDATE,
+    traits: { ...ELEMENT_UPDATE, isMergeable: isUnconditional },
     syntax: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]',
     summary: 'Adds members with their positions to a sorted set.',
     since: '3.2.0',

@@ -187,7 +187,7 @@ function removalRow(kind: RangeKind, since: string): Row {
     name,
     arity: 4,
     keys: oneKey('RW delete'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: { ...ONE_KEY_ON_LEADER, isMergeable: true },
     syntax: kind === 'rank' ? 'key start stop' : 'key min max',
     summary: `Removes the members in a range of ${NOUNS[kind]}.`,
     since,

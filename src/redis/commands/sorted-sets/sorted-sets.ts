@@ -26,7 +26,13 @@ import { scanElements } from '../element-scan.ts';
 import { oneKey } from '../key-specs.ts';
 import { sampleElements } from '../random-elements.ts';
 import type { Reply } from '../replies/reply.ts';
-import { ADDITION, ELEMENT_UPDATE, ONE_KEY_ON_LEADER, RANDOM_READ } from '../trait-families.ts';
+import {
+  ELEMENT_UPDATE,
+  MERGEABLE_ADDITION,
+  MERGEABLE_UPDATE,
+  ONE_KEY_ON_LEADER,
+  RANDOM_READ,
+} from '../trait-families.ts';
 import { OPERATION_ROWS } from './algebra.ts';
 import { POP_ROWS } from './pops.ts';
 import { RANGE_ROWS } from './ranges.ts';
@@ -54,6 +60,14 @@ function flagOf(word: Buffer | undefined): string | undefined {
   if (word === undefined || (word[0] as number) <= DIGIT_NINE) return undefined;
   const option = optionOf(word);
   return FLAGS.includes(option) ? option : undefined;
+}
+
+/** Whether ZADD or GEOADD writes its members whatever the set holds. */
+export function isUnconditional(args: readonly Buffer[]): boolean {
+  for (let at = 2, flag = flagOf(args[at]); flag !== undefined; flag = flagOf(args[++at])) {
+    if (flag !== 'ch' && flag !== 'incr') return false;
+  }
+  return true;
 }
 
 /** Parses ZADD. Redis parses ZINCRBY in the same way, as if it began with the flag INCR. */
@@ -163,7 +177,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     arity: -4,
     flags: 'write denyoom fast',
     keys: oneKey('RW update'),
-    traits: { ...ELEMENT_UPDATE, waiterEffect: 'adds' },
+    traits: { ...ELEMENT_UPDATE, waiterEffect: 'adds', isMergeable: isUnconditional },
     syntax: 'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]',
     summary: 'Adds members to a sorted set, or changes their scores.',
     since: '1.2.0',
@@ -175,7 +189,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     arity: 4,
     flags: 'write denyoom fast',
     keys: oneKey('RW access update'),
-    traits: ADDITION,
+    traits: MERGEABLE_ADDITION,
     syntax: 'key increment member',
     summary: 'Adds to the score of a member, and returns the sum.',
     since: '1.2.0',
@@ -186,7 +200,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     name: 'zrem',
     arity: -3,
     keys: oneKey('RW delete'),
-    traits: ELEMENT_UPDATE,
+    traits: MERGEABLE_UPDATE,
     syntax: 'key member [member ...]',
     summary: 'Removes members, and the key with its last member.',
     since: '1.2.0',

@@ -7,7 +7,7 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { NOT_AN_INTEGER } from '../replies/error-replies.ts';
 import { error } from '../replies/reply.ts';
-import { ADDING_EDIT } from '../trait-families.ts';
+import { INCREMENT } from '../trait-families.ts';
 
 const ROW = {
   flags: 'write denyoom fast',
@@ -21,7 +21,7 @@ function stepRow(name: string, increment: string, summary: string): Row {
     ...ROW,
     name,
     arity: 2,
-    traits: ADDING_EDIT,
+    traits: INCREMENT,
     syntax: 'key',
     summary,
     since: '1.0.0',
@@ -38,7 +38,7 @@ export const COUNTER_COMMANDS = commandGroup('string', [
     ...ROW,
     name: 'incrby',
     arity: 3,
-    traits: ADDING_EDIT,
+    traits: INCREMENT,
     syntax: 'key increment',
     summary: 'Adds to an integer and returns the sum.',
     since: '1.0.0',
@@ -50,7 +50,7 @@ export const COUNTER_COMMANDS = commandGroup('string', [
     ...ROW,
     name: 'decrby',
     arity: 3,
-    traits: ADDING_EDIT,
+    traits: INCREMENT,
     syntax: 'key decrement',
     summary: 'Subtracts from an integer and returns the difference.',
     since: '1.0.0',
@@ -67,7 +67,7 @@ export const COUNTER_COMMANDS = commandGroup('string', [
     ...ROW,
     name: 'incrbyfloat',
     arity: 3,
-    traits: ADDING_EDIT,
+    traits: INCREMENT,
     syntax: 'key increment',
     summary: 'Adds to a float with 64 significant bits, as Redis does, and returns the sum.',
     since: '2.6.0',

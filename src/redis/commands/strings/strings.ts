@@ -59,7 +59,12 @@ export const STRING_COMMANDS = commandGroup('string', [
     arity: -3,
     flags: 'write denyoom',
     keys: { ...oneKey('RW access update variable_flags', SET_NOTES), accessOf: accessOfSet },
-    traits: { ...STRING_OVERWRITE, order: orderOfSet, fastPath: 'write' },
+    traits: {
+      ...STRING_OVERWRITE,
+      order: orderOfSet,
+      isMergeable: isMergeableSet,
+      fastPath: 'write',
+    },
     categories: '@write @string @slow',
     syntax: `key value [NX | XX | ${COMPARISONS_SYNTAX}] [GET] [${EXPIRIES} | KEEPTTL]`,
     summary: 'Sets the value of a key; acknowledged once W replicas have it on disk.',
@@ -107,7 +112,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     arity: -3,
     flags: 'write denyoom',
     keys: allKeys('OW update', 2),
-    traits: { ...TIME_SLICED, touchesKeys: false },
+    traits: { ...TIME_SLICED, touchesKeys: false, isMergeable: true },
     categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:all_succeeded',
     syntax: 'key value [key value ...]',
@@ -254,6 +259,16 @@ function orderOfSet(args: readonly Buffer[]): Order {
     if (DEPENDENT_OPTIONS.includes(option)) order = 'leader';
   }
   return order;
+}
+
+/** SET … GET is a swap, which a client may use to claim something, like a condition. */
+function isMergeableSet(args: readonly Buffer[]): boolean {
+  for (let at = 3; at < args.length; at++) {
+    const option = wordAt(args, at);
+    if (option === 'keepttl') continue;
+    if (DEPENDENT_OPTIONS.includes(option) || routesItself(option, args)) return false;
+  }
+  return true;
 }
 
 function accessOfSet(args: readonly Buffer[]): readonly string[] {

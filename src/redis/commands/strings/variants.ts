@@ -95,7 +95,11 @@ export const VALUE_COMMANDS = commandGroup('string', [
     arity: -2,
     flags: 'write fast',
     keys: oneKey(UPDATE_KEY_FLAGS, GETEX_NOTES),
-    traits: { ...KEY_EDIT, order: (args) => (args.length === 2 ? 'plain' : 'leader') },
+    traits: {
+      ...KEY_EDIT,
+      isMergeable: true,
+      order: (args) => (args.length === 2 ? 'plain' : 'leader'),
+    },
     categories: '@write @string @fast',
     syntax:
       'key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]',

@@ -2,6 +2,7 @@
 // other command. routing/exec.ts executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
 import type { GetOutcome } from '../../../dynamo/protocol/request.ts';
 import { NO_RANGES } from '../../../parts/datatypes/strings/excerpt.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
@@ -26,6 +27,11 @@ const CATEGORIES = '@fast @transaction';
 const WATCHED_MAX = 100_000;
 /** The reads of this many watched keys share a round trip, unless the node is busy. */
 const CONCURRENT_READS_MAX = 32;
+const WATCH_NEEDS_MAJORITY = replyOf(
+  'NO_ANSWER',
+  'WATCH must see the writes of other data centers, so it needs a majority of all replicas, and ' +
+    'too few have responded; the next EXEC will do nothing',
+);
 const TOO_MANY_WATCHED = replyOf(
   'VALUE_TOO_LARGE',
   `a connection can watch at most ${WATCHED_MAX} keys (Send UNWATCH, and watch fewer keys.)`,
@@ -145,11 +151,16 @@ async function watch(call: ClientCall): Promise<Reply> {
 
 /** Returns an error if the key cannot be watched. */
 function addWatched(
-  { keyspace, server, session }: ClientCall,
+  { keyspace, server, session, store }: ClientCall,
   key: Buffer,
   read: GetOutcome,
 ): Reply | undefined {
-  if (read.kind === 'no-answer') return readFailedReply(read);
+  if (read.kind === 'no-answer') {
+    if (!keyspaceAt(store.keyspaces, keyspace)?.isActiveActive) return readFailedReply(read);
+    // An EXEC that is pipelined behind the failure could otherwise succeed without a majority.
+    session.hasFailedWatch = true;
+    return WATCH_NEEDS_MAJORITY;
+  }
   const name = nameOf(keyspace, key);
   const memory = server.transactionMemory;
   // The command may repeat the key, or a concurrent WATCH may have added it.
