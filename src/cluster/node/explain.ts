@@ -7,6 +7,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { compareDots, type Dot } from '../../dynamo/causality/dot.ts';
 import { LOG } from '../../dynamo/causality/position.ts';
 import {
+  EMPTY_OBJECT,
   isLive,
   keepLatest,
   liveSiblings,
@@ -14,16 +15,17 @@ import {
   type ObjectVersion,
   unhiddenSiblings,
 } from '../../dynamo/causality/siblings.ts';
-import type { SiblingFacts } from '../../dynamo/causality/stored-object.ts';
+import type { SiblingFacts, StoredObject } from '../../dynamo/causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../../dynamo/causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../dynamo/protocol/addressing.ts';
-import type { ConflictRule, Keyspace } from '../../dynamo/protocol/keyspace.ts';
+import { type ConflictRule, type Keyspace, mergeCopies } from '../../dynamo/protocol/keyspace.ts';
 import type { IntentSummary } from '../../dynamo/protocol/messages/log-messages.ts';
 import { callPeer, type PeerResponse } from '../../dynamo/protocol/peers.ts';
 import type { GetOutcome } from '../../dynamo/protocol/request.ts';
 import type { LogContext } from '../../log/leader/log/log-context.ts';
 import { findIntentOfKey } from '../../log/leader/log/open-transactions.ts';
 import { isPagedString } from '../../parts/datatypes/envelope.ts';
+import { type EntryVerdict, isMergedInto, judgeEntries } from './explain-entries.ts';
 
 export interface ReplicaReport {
   readonly member: MemberIndex;
@@ -49,6 +51,8 @@ export interface KeyExplanation {
   readonly verdicts: readonly SiblingVerdict[];
   /** The value that reads return, if that is a collection. */
   readonly envelope: Buffer | undefined;
+  /** What the value consists of, if it is that of an active-active key and has a table. */
+  readonly entries: readonly EntryVerdict[] | undefined;
   /** The open transaction across groups that has locked the key, according to any primary. */
   readonly intent: IntentSummary | undefined;
   readonly lease: LeaseReport | undefined;
@@ -91,8 +95,27 @@ export async function explainKey(
     findIntent(context, primaries, at),
   ]);
   const fallbacks = others.filter(({ state }) => state === 'has');
-  const versions = [...reports, ...fallbacks].flatMap(({ version }) => version ?? []);
-  const fates = verdicts(versions, keyspace.conflictRule, view.wallMs());
+  const explainValue = keyspace.isActiveActive ? explainMergedValue : explainSiblings;
+  const value = await explainValue(context, { keyspace, at }, [...reports, ...fallbacks]);
+  const lease = await reportLease(context, at, read);
+  return { reports, fallbacks, hinted, ...value, intent, lease };
+}
+
+interface ExplainedKey {
+  readonly keyspace: Keyspace;
+  readonly at: KeyAt;
+}
+
+type ValueExplanation = Pick<KeyExplanation, 'entries' | 'envelope' | 'verdicts'>;
+
+async function explainSiblings(
+  context: LogContext,
+  key: ExplainedKey,
+  reports: readonly ReplicaReport[],
+): Promise<ValueExplanation> {
+  const { view } = context;
+  const versions = reports.flatMap(({ version }) => version ?? []);
+  const fates = verdicts(versions, key.keyspace.conflictRule, view.wallMs());
   // Only the log writes collections.
   const logged = fates.find(
     ({ fate, sibling }) => fate === 'answered' && sibling.dot.actor === LOG,
@@ -101,9 +124,34 @@ export async function explainKey(
     return logged && version && has(version, logged.sibling.dot);
   });
   const holder = holders.find(({ member }) => member === view.self) ?? holders[0];
-  const envelope = holder && (await fetchEnvelope(context, { keyspace, at }, holder.member));
-  const lease = await reportLease(context, at, read);
-  return { reports, fallbacks, hinted, verdicts: fates, envelope, intent, lease };
+  const object = holder && (await fetchObject(context, key, holder.member));
+  const envelope = object && findEnvelope(object, view.wallMs());
+  return { verdicts: fates, envelope, entries: undefined };
+}
+
+/** The versions of an active-active key do not tell what its copies merge to. */
+async function explainMergedValue(
+  context: LogContext,
+  key: ExplainedKey,
+  reports: readonly ReplicaReport[],
+): Promise<ValueExplanation> {
+  const nowMs = context.view.wallMs();
+  const holders = reports.filter(({ state }) => state === 'has');
+  const copies = await Promise.all(holders.map(({ member }) => fetchObject(context, key, member)));
+  const merged = copies.reduce<StoredObject>((all, copy) => {
+    return mergeCopies(key.keyspace, all, copy ?? EMPTY_OBJECT);
+  }, EMPTY_OBJECT);
+  const [only] = merged.siblings;
+  const versions = holders.flatMap(({ version }) => version ?? []);
+  const envelope = findEnvelope(merged, nowMs);
+  if (only?.table === undefined) {
+    return { verdicts: verdicts(versions, 'latest', nowMs), envelope, entries: undefined };
+  }
+  const fates = allSiblings(versions).map((sibling): SiblingVerdict => {
+    if (has(merged, sibling.dot)) return { sibling: only, fate: fateOfKept(only, nowMs) };
+    return { sibling, fate: isMergedInto(sibling, only) ? 'merged' : 'replaced' };
+  });
+  return { verdicts: fates, envelope, entries: judgeEntries(only) };
 }
 
 /** A read may repair replicas, so it follows their reports, and only a holder tries it. */
@@ -139,20 +187,24 @@ async function findIntent(
   return (await Promise.all(inspections)).find((intent) => intent !== undefined);
 }
 
-/** Returns the newest value of a replica, if that is a collection and can be read. */
-async function fetchEnvelope(
+/** Returns the newest value, if that is a collection. */
+function findEnvelope(object: StoredObject, nowMs: number): Buffer | undefined {
+  const [newest] = liveSiblings(object, nowMs);
+  return newest?.isCollection && !isPagedString(newest) ? newest.value : undefined;
+}
+
+/** Returns the copy of a replica, if it can be read. */
+async function fetchObject(
   { peers, replica, requestMs, view }: LogContext,
-  { keyspace, at }: { readonly keyspace: Keyspace; readonly at: KeyAt },
+  { keyspace, at }: ExplainedKey,
   member: MemberIndex,
-): Promise<Buffer | undefined> {
+): Promise<StoredObject | undefined> {
   try {
     const response =
       member === view.self
         ? ({ kind: 'object', object: await replica.read(keyspace, at) } as const)
         : await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
-    if (response.kind !== 'object') return undefined;
-    const [newest] = liveSiblings(replica.objectOf(at, response.object), view.wallMs());
-    return newest?.isCollection && !isPagedString(newest) ? newest.value : undefined;
+    return response.kind === 'object' ? replica.objectOf(at, response.object) : undefined;
   } catch (error) {
     if (!(error instanceof KvorumError)) throw error;
     return undefined;
@@ -215,9 +267,9 @@ function report(member: MemberIndex, version: ObjectVersion | undefined): Replic
  * What happens to a write when the copies of all replicas are merged. `answered`: a read returns
  * it. `deleted`, `expired`: it survives the merge, but has no live value. `replaced`: a replica
  * that knew it has a later write instead. `older`: it is concurrent with the winner, which has a
- * later hybrid time.
+ * later hybrid time. `merged`: it is concurrent, and an active-active keyspace combines the two.
  */
-export type Fate = 'answered' | 'deleted' | 'expired' | 'replaced' | 'older';
+export type Fate = 'answered' | 'deleted' | 'expired' | 'replaced' | 'older' | 'merged';
 
 /** A write that at least one replica still has. */
 export interface SiblingVerdict {

@@ -1,9 +1,11 @@
 // Shows for one key what each replica stores and what a read returns, with node names instead of
 // numbers. A dot is written as node/incarnation:counter, or as #log:position.
 
+import { printable } from '../../base/byte-text.ts';
 import type { CollectionType } from '../../base/data-types.ts';
 import type { Slot } from '../../base/ids.ts';
 import { type Dot, incarnationOf, nodeNumberOf } from '../../dynamo/causality/dot.ts';
+import type { EntryType } from '../../dynamo/causality/entry-table.ts';
 import { millisOf } from '../../dynamo/causality/hybrid-clock.ts';
 import { LOG } from '../../dynamo/causality/position.ts';
 import type { SiblingFacts } from '../../dynamo/causality/stored-object.ts';
@@ -14,6 +16,7 @@ import { decodeEnvelope, sizeOfValue } from '../../parts/datatypes/envelope.ts';
 import { countOfHead, decodeHead } from '../../parts/datatypes/head.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { Fate, KeyExplanation, ReplicaReport } from './explain.ts';
+import type { EntryFate, EntryVerdict } from './explain-entries.ts';
 
 export interface Explanation {
   readonly keyspace: string;
@@ -34,8 +37,27 @@ export interface Explanation {
   readonly lease?: ExplainedLease;
   /** Set if reads return a collection. */
   readonly collection?: ExplainedCollection;
+  /** Set if the value of an active-active key is derived from entries. */
+  readonly merge?: ExplainedMerge;
   /** Set if an open transaction across replica groups has locked the key. */
   readonly transaction?: ExplainedTransaction;
+}
+
+export interface ExplainedMerge {
+  /** The first entries. Those that are concurrent with other entries come first. */
+  readonly entries: readonly ExplainedEntry[];
+  readonly entryCount: number;
+}
+
+export interface ExplainedEntry {
+  readonly type: EntryType;
+  /** The beginning of the element's name in printable form; empty for a string. */
+  readonly element: string;
+  readonly dot: string;
+  readonly writtenMs: number;
+  readonly fate: EntryFate;
+  /** The sum of a node's increments, as decimal text. */
+  readonly amount?: string;
 }
 
 export interface ExplainedLease {
@@ -81,6 +103,9 @@ export interface ExplainedWrite {
   readonly nodes: readonly string[];
 }
 
+const SHOWN_ENTRIES_MAX = 50;
+const SHOWN_NAME_BYTES_MAX = 80;
+
 export function explanationOf(
   map: ClusterMap,
   keyspace: Keyspace,
@@ -98,7 +123,7 @@ export function explanationOf(
   });
   const { name, conflictRule } = keyspace;
   const hintsFor = explanation.hinted.map((member) => map.nameOf(member));
-  const { envelope, intent, lease } = explanation;
+  const { entries, envelope, intent, lease } = explanation;
   const about = { keyspace: name, conflictRule, slot };
   return {
     ...about,
@@ -109,8 +134,21 @@ export function explanationOf(
     isAgreed: isAgreed(replicas),
     ...(lease && { lease: { holder: map.nameOf(lease.holder), isReadLocal: lease.isReadLocal } }),
     ...(envelope && { collection: explainCollection(envelope) }),
+    ...(entries && { merge: explainMerge(map, entries) }),
     ...(intent && { transaction: explainTransaction(map, intent) }),
   };
+}
+
+function explainMerge(map: ClusterMap, verdicts: readonly EntryVerdict[]): ExplainedMerge {
+  const entries = verdicts.slice(0, SHOWN_ENTRIES_MAX).map(({ amount, entry, fate }) => ({
+    type: entry.type,
+    element: printable(Buffer.from(entry.name.slice(0, SHOWN_NAME_BYTES_MAX), 'latin1')),
+    dot: nameOfDot(map, entry),
+    writtenMs: millisOf(entry.time),
+    fate,
+    ...(amount !== undefined && { amount }),
+  }));
+  return { entries, entryCount: verdicts.length };
 }
 
 function explainTransaction(

@@ -53,7 +53,7 @@ export const ExplanationResponse = Type.Object({
   writes: Type.Array(
     Type.Object({
       dot: text('The id of the write: node/incarnation:counter.'),
-      fate: Type.Enum(['answered', 'deleted', 'expired', 'replaced', 'older']),
+      fate: Type.Enum(['answered', 'deleted', 'expired', 'replaced', 'older', 'merged']),
       writtenMs: number('Since 1970.'),
       expiresAt: number('Expiry time (Unix milliseconds); 0 means never.'),
       nodes: Type.Array(text()),
@@ -70,6 +70,25 @@ export const ExplanationResponse = Type.Object({
     Type.Object(
       { id: text(), openMs: integer(), decidedBy: Type.Array(text()) },
       { description: 'Set if an open transaction across replica groups has locked the key.' },
+    ),
+  ),
+  merge: optional(
+    Type.Object(
+      {
+        entries: Type.Array(
+          Type.Object({
+            type: Type.Enum(['string', 'hash', 'set', 'zset']),
+            element: text('The beginning of its name; empty for a string.'),
+            dot: text(),
+            writtenMs: number('Since 1970.'),
+            fate: Type.Enum(['shown', 'added', 'older', 'hidden']),
+            amount: optional(text('The sum of the increments of one node.')),
+          }),
+          { description: 'At most 50 entries, beginning with the concurrent entries.' },
+        ),
+        entryCount: integer(),
+      },
+      { description: 'Set if the value of an active-active key is derived from entries.' },
     ),
   ),
   collection: optional(

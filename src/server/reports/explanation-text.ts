@@ -13,6 +13,16 @@ const FATES: Readonly<Record<Write['fate'], string>> = {
   expired: 'expired: reads return nothing',
   replaced: 'superseded by a later write that had seen it',
   older: 'concurrent with the returned write, which has the later timestamp',
+  merged: 'concurrent with the latest write, and merged with it',
+};
+
+type Merge = NonNullable<Explanation['merge']>;
+
+const ENTRY_FATES: Readonly<Record<Merge['entries'][number]['fate'], string>> = {
+  shown: 'counts',
+  added: 'is added',
+  older: 'loses to a concurrent write',
+  hidden: 'is hidden by a concurrent write of another type',
 };
 
 const MERGED = 'reads merge it with the other siblings';
@@ -46,10 +56,26 @@ export function formatExplanation(explanation: Explanation): string {
   const isMerged = conflictRule === 'merge' && writes.filter(isAnswered).length > 1;
   for (const write of writes) lines.push(formatWrite(write, isMerged));
   if (writes.length === 0) lines.push('no responding replica knows of any write');
-  const { isAgreed, lease } = explanation;
+  const { isAgreed, lease, merge } = explanation;
+  if (merge !== undefined && merge.entryCount > 0) lines.push(...formatMerge(merge));
   lines.push(formatLease(lease));
   lines.push(isAgreed ? 'all replicas agree' : 'the replicas differ: they are being repaired');
   return lines.join('\n');
+}
+
+function formatMerge({ entries, entryCount }: Merge): string[] {
+  const lines = entries.map(({ amount, dot, element, fate, type, writtenMs }) => {
+    const subject = type === 'string' ? 'value' : `${type} element "${element}"`;
+    const change = amount === undefined ? 'write' : `increment by ${amount}`;
+    const written = new Date(writtenMs).toISOString();
+    return `  ${subject}: ${change} ${ENTRY_FATES[fate]} (${dot}, written ${written})`;
+  });
+  const omitted = entryCount - entries.length;
+  return [
+    `the value is merged from ${entryCount} ${entryCount === 1 ? 'entry' : 'entries'}:`,
+    ...lines,
+    ...(omitted > 0 ? [`  and ${omitted} more`] : []),
+  ];
 }
 
 function formatLease(lease: Explanation['lease']): string {

@@ -34,6 +34,7 @@ import {
   type VersionVector,
   withDot,
 } from '../../../dynamo/causality/version-vector.ts';
+import { withTable } from '../../../dynamo/crdt/active-write.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { type OnlyValue, RecordsReader } from './load-records.ts';
@@ -185,7 +186,9 @@ export class RecordStamper {
     key.u16(reader.slot);
     key.span(reader.key);
     const before = this.#predecessors.get(reader.index);
-    const only = before === undefined ? reader.readOnlyValue() : undefined;
+    let only = before === undefined ? reader.readOnlyValue() : undefined;
+    // The table of a collection names its elements, so no template fits.
+    if (only?.isCollection && this.#rules.keyspace.isActiveActive) only = undefined;
     const object = this.#object.begin();
     if (only === undefined) writeObject(object, this.#createObject(reader.readValues(), before));
     else this.#findTemplate(only).write(object, only.value, only.expiresAt);
@@ -234,7 +237,7 @@ export class RecordStamper {
     });
     return {
       context: before === undefined ? this.#context : mergeVectors(this.#context, before.context),
-      siblings: siblings.reverse(),
+      siblings: keyspace.isActiveActive ? siblings.map(withTable) : siblings.reverse(),
     };
   }
 }

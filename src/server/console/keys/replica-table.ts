@@ -19,6 +19,14 @@ const OUTCOMES = {
   expired: 'Expired',
   replaced: 'Replaced',
   older: 'Lost to a newer write',
+  merged: 'Merged with a newer write',
+} as const;
+
+const ENTRY_OUTCOMES = {
+  shown: 'Current',
+  added: 'Added',
+  older: 'Lost to a newer write',
+  hidden: 'Hidden by another type',
 } as const;
 
 /** Concurrent writes often differ only in their milliseconds. */
@@ -49,8 +57,31 @@ export function Replicas({ keyspace, keyCode, version }: ReplicasProps): Child {
       actions:
         useUser().may('info') && a({ href: ringAddress(keyspace, keyCode) }, 'Show on the ring'),
     },
-    whenLoaded(loaded, renderWrites),
+    whenLoaded(loaded, (explanation) => [renderWrites(explanation), renderEntries(explanation)]),
   );
+}
+
+/** Shows the entries of an active-active key whose element has several, or that do not count. */
+function renderEntries({ merge }: ExplanationResponse): Child {
+  const groups = Map.groupBy(merge?.entries ?? [], ({ element }) => element);
+  const concurrent = [...groups.values()]
+    .filter((group) => group.length > 1 || group[0]?.fate === 'hidden')
+    .flat();
+  if (concurrent.length === 0) return null;
+  return table(concurrent, [
+    { title: 'Element', cell: ({ element, type }) => (type === 'string' ? 'The value' : element) },
+    { title: 'Concurrent change', cell: ({ amount }) => (amount ? `Add ${amount}` : 'Write') },
+    { title: 'Written', from: 'medium', cell: describeWrite },
+    { title: 'State', cell: ({ fate }) => ENTRY_OUTCOMES[fate] },
+  ]);
+}
+
+function describeWrite({ dot, writtenMs }: Pick<Write, 'dot' | 'writtenMs'>): Child {
+  // A write of the replicated log has `#log` instead of the name of a node.
+  const [node = ''] = dot.split('/');
+  const time = new Date(writtenMs).toLocaleTimeString('en-GB', TIME_FORMAT);
+  const source = node.startsWith('#') ? '' : ` via ${node}`;
+  return [renderAgo(writtenMs), small({ class: 'line', title: dot }, time + source)];
 }
 
 function renderWrites({ replicas, standIns, writes }: ExplanationResponse): Child {
@@ -58,15 +89,8 @@ function renderWrites({ replicas, standIns, writes }: ExplanationResponse): Chil
   const nodes = [...replicas, ...standIns].map((replica): Column<Write> => {
     return { title: replica.node, cell: (write) => renderMark(replica, write) };
   });
-  const describe = ({ dot, writtenMs }: Write) => {
-    // A write of the replicated log has `#log` instead of the name of a node.
-    const [node = ''] = dot.split('/');
-    const time = new Date(writtenMs).toLocaleTimeString('en-GB', TIME_FORMAT);
-    const source = node.startsWith('#') ? '' : ` via ${node}`;
-    return [renderAgo(writtenMs), small({ class: 'line', title: dot }, time + source)];
-  };
   return table(writes, [
-    { title: 'Write', cell: describe },
+    { title: 'Write', cell: describeWrite },
     ...nodes,
     { title: 'State', from: 'medium', cell: ({ fate }) => OUTCOMES[fate] },
   ]);

@@ -23,6 +23,7 @@ Examples:
 
 A write is named by its node, that node's incarnation, and a counter.
 #log names a write of the replicated log, with its position.
+An active-active key also shows its entries: the writes and increments of its elements.
 Reads are local if the queried node answers them without another replica.
 KVORUM_URL is the default for --url.`;
 
