@@ -31,6 +31,7 @@ import type { EncodingLimits } from '../../parts/datatypes/encoding-limits.ts';
 import type { CommandLookup } from './command-index.ts';
 import type { CommandSpec } from './command-spec.ts';
 import type { Effects } from './effects.ts';
+import type { LastDocument } from './json/last-document.ts';
 import type { Reply } from './replies/reply.ts';
 import type { ReplySize } from './replies/reply-size.ts';
 import type { Scripts } from './scripts/scripts.ts';
@@ -111,6 +112,7 @@ export interface Environment {
   readonly commands: CommandLookup<CommandSpec>;
   readonly scripts: Scripts;
   readonly work: SharedWork;
+  readonly lastDocument: LastDocument;
   readonly settings: { readonly encodingLimits: EncodingLimits };
   /** Whether the keys of a command must be in one slot, as in Redis Cluster. */
   readonly isSingleSlot: boolean;

@@ -13,6 +13,7 @@ import { SharedBudget } from '../../base/shared-budget.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Store } from '../../cluster/node/store.ts';
 import type { AccessControl } from '../../redis/auth/access-control.ts';
+import { LastDocument } from '../../redis/commands/json/last-document.ts';
 import { PermissionCodec } from '../../redis/commands/permissions.ts';
 import type { Reply } from '../../redis/commands/replies/reply.ts';
 import { Scripts } from '../../redis/commands/scripts/scripts.ts';
@@ -172,6 +173,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly node: Store;
   readonly isSingleSlot: boolean;
   readonly work = new SharedWork();
+  readonly lastDocument: LastDocument;
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
   readonly oversizedMessages: OversizedMessages;
@@ -209,6 +211,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.access = options.access;
     this.clock = options.clock;
     this.random = options.random;
+    this.lastDocument = new LastDocument(options.clock);
     this.#nextId = firstClientId(options.random);
     this.scripts = new Scripts(options.clock, options.log, (sha) =>
       learnScripts(this.scripts, options.store, [sha]),
@@ -416,6 +419,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#ratesTimer?.cancel();
     this.#noticesTimer?.cancel();
     this.#deadNodeTimer?.cancel();
+    this.lastDocument.close();
     this.settings.close();
     this.remoteSubscribers.close();
     this.databases.release();

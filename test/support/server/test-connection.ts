@@ -8,6 +8,7 @@ import { splitInlineWords } from '../../../src/base/inline-words.ts';
 import { SharedBudget } from '../../../src/base/shared-budget.ts';
 import { ServerLink } from '../../../src/cluster/node/server-link.ts';
 import type { Store } from '../../../src/cluster/node/store.ts';
+import { LastDocument } from '../../../src/redis/commands/json/last-document.ts';
 import { PermissionCodec } from '../../../src/redis/commands/permissions.ts';
 import { replyOfThrown } from '../../../src/redis/commands/replies/error-replies.ts';
 import type { Reply } from '../../../src/redis/commands/replies/reply.ts';
@@ -93,6 +94,7 @@ export function testServer(
       return this.redirect === 'moved';
     },
     work: new SharedWork(),
+    lastDocument: new LastDocument(host.clock),
     permissions: new PermissionCodec(CATALOG),
     oversizedMessages: new OversizedMessages(store.servers),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),

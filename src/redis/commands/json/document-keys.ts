@@ -15,7 +15,7 @@ import {
 } from '../../../parts/datatypes/single-value.ts';
 import { mapInSteps, type Steps } from '../../../parts/datatypes/steps.ts';
 import { type CollectionKeys, onLeader, throwReply } from '../access/collection-keys.ts';
-import type { Call } from '../call.ts';
+import type { Call, Environment } from '../call.ts';
 import type { Handler } from '../command.ts';
 import type { EventName } from '../keyspace-events.ts';
 import { error, type Reply } from '../replies/reply.ts';
@@ -29,7 +29,7 @@ const WRONG_TYPE = 'Existing key has wrong Redis type';
 export function onDocuments(handler: DocumentHandler): Handler {
   return onLeader(function* (call, keys): Steps<Reply> {
     try {
-      return yield* handler(call, new DocumentKeys(keys));
+      return yield* handler(call, new DocumentKeys(keys, call.environment));
     } catch (thrown) {
       if (thrown instanceof JsonError) throwReply(error(thrown.message.replace(/[\r\n]/g, ' ')));
       throw thrown;
@@ -45,9 +45,11 @@ export class DocumentKeys {
   /** All paths of the command share it. */
   readonly budget = new PathBudget();
   readonly #keys: CollectionKeys;
+  readonly #environment: Environment;
 
-  constructor(keys: CollectionKeys) {
+  constructor(keys: CollectionKeys, environment: Environment) {
     this.#keys = keys;
+    this.#environment = environment;
   }
 
   /** Returns the stored text for reading. */
@@ -79,11 +81,16 @@ export class DocumentKeys {
   /** Returns a document that the command may change, and then pass to save(). */
   *update(key: Buffer): Steps<JsonDocument | undefined> {
     const collection = asDocument(this.#keys.updateAny(key));
-    return collection && (yield* this.parse(readSingleValue(collection)));
+    return collection && (yield* this.#open(parseJsonInSteps(readSingleValue(collection))));
   }
 
-  *parse(text: Buffer): Steps<JsonDocument> {
-    const root = yield* parseJsonInSteps(text);
+  /** Returns a document that the command must not change. */
+  parse(text: Buffer): Steps<JsonDocument> {
+    return this.#open(this.#environment.lastDocument.parse(text));
+  }
+
+  *#open(parsing: Steps<Json>): Steps<JsonDocument> {
+    const root = yield* parsing;
     // Many small documents must not add up to one long step.
     yield;
     return new JsonDocument(root, this.budget);

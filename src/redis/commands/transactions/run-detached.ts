@@ -62,6 +62,9 @@ const ENVIRONMENT: Environment = {
   get work() {
     return needsNode();
   },
+  get lastDocument() {
+    return needsNode();
+  },
   get node() {
     return needsNode();
   },
