@@ -88,10 +88,13 @@ export function writeActive(
   const { dot, nowMs } = moment;
   assert(!covers(known.context, dot), 'the dot of a write is fresh');
   const before = latestOf(known);
-  const time = Math.max(moment.time, (before?.time ?? 0) + 1);
+  const endTime = before && hasExpired(before.expiresAt, nowMs) ? fromMillis(before.expiresAt) : 0;
+  // With a clock that lags, the write could precede the expiry that it has found. Another write that
+  // finds the same expiry would then erase it.
+  const time = Math.max(moment.time, (before?.time ?? 0) + 1, endTime);
   const item = { actor: dot.actor, counter: dot.counter, time };
   const table = before === undefined ? NO_ITEMS : tableOf(before);
-  const found = findState(table, before, { nowMs, time });
+  const found = findState(table, before, endTime);
   const editor = new TableEditor(table, item);
   const state = edit(editor, write, found);
   const { entries, resets } = editor.finish({ wasDead: found.content === 'nothing' });
@@ -111,19 +114,14 @@ function versionOf({ actor, counter, time }: Item, content: Content, state: KeyS
   return { actor, counter, time, content, floor, deleteTime, expiryTime, expiresAt };
 }
 
-function findState(
-  table: EntryTable,
-  sibling: Sibling | undefined,
-  { nowMs, time }: Omit<WriteMoment, 'dot'>,
-): Found {
+/** `endTime` is the time of the expiry if that has passed, and otherwise 0. */
+function findState(table: EntryTable, sibling: Sibling | undefined, endTime: HybridTime): Found {
   const { deleteTime, floor } = floorsOf(table.versions);
   const content = contentOf(table.entries);
   const expiry = expiryOf(table, content);
-  const isExpired = content !== 'nothing' && hasExpired(expiry.expiresAt, nowMs);
-  if (content !== 'nothing' && !isExpired) {
+  if (content !== 'nothing' && endTime === 0) {
     return { floor, deleteTime, content, expiry, value: sibling?.value };
   }
-  const endTime = isExpired ? Math.min(fromMillis(expiry.expiresAt), time) : 0;
   // A new value has no expiry. That overrules the old setting, which concurrent writes carry on,
   // but no later setting, such as that of a node which begins the same counter.
   const afterSetting = expiry.expiryTime === 0 ? 0 : expiry.expiryTime + 1;
