@@ -7,10 +7,23 @@ import type { Sibling, StoredObject } from '../../../src/dynamo/causality/stored
 import { needsLog } from '../../../src/dynamo/crdt/active-write.ts';
 import { decide } from '../../../src/dynamo/objects/change.ts';
 import type { DecidedWrite } from '../../../src/dynamo/objects/next-object.ts';
-import { ACTIVE_ACTIVE, DEFAULT_KEYSPACE, type Keyspace } from '../../../src/dynamo/protocol/keyspace.ts';
+import {
+  ACTIVE_ACTIVE,
+  DEFAULT_KEYSPACE,
+  type Keyspace,
+} from '../../../src/dynamo/protocol/keyspace.ts';
 import type { Change } from '../../../src/dynamo/protocol/request.ts';
-import { elementsOf, mergeableTypeOf, valueOfElements } from '../../../src/parts/datatypes/elements.ts';
-import { type CollectionType, type Command, type KeyValue, storedValueOf } from './specification.ts';
+import {
+  elementsOf,
+  mergeableTypeOf,
+  valueOfElements,
+} from '../../../src/parts/datatypes/elements.ts';
+import {
+  type CollectionType,
+  type Command,
+  type KeyValue,
+  storedValueOf,
+} from './specification.ts';
 
 export const KEYSPACE: Keyspace = { ...DEFAULT_KEYSPACE, ...ACTIVE_ACTIVE };
 
@@ -30,7 +43,11 @@ export function valueOfSibling(sibling: Sibling): KeyValue {
 }
 
 /** Returns undefined if the command fails or changes nothing. */
-export function decideCommand(known: StoredObject, command: Command, nowMs: number): DecidedWrite | undefined {
+export function decideCommand(
+  known: StoredObject,
+  command: Command,
+  nowMs: number,
+): DecidedWrite | undefined {
   const change = changeOf(command, readValue(known, nowMs));
   if (change === undefined) return undefined;
   const decision = decide(KEYSPACE, known, { ...KEY, change }, nowMs);
@@ -44,14 +61,19 @@ function changeOf(command: Command, found: KeyValue | undefined): Change | undef
       return { kind: 'put', value: Buffer.from(command.value), expiresAt: command.expiresAt };
     case 'store': {
       const { names, type } = command;
-      const value = headOf(type, Object.fromEntries(names.map((name) => [name, storedValueOf(type)])));
+      const value = headOf(
+        type,
+        Object.fromEntries(names.map((name) => [name, storedValueOf(type)])),
+      );
       return { kind: 'put', value, expiresAt: 0, isCollection: true };
     }
     case 'delete':
     case 'expire':
       return command;
     default:
-      return found === undefined || found.type === command.type ? editOf(command, found?.elements ?? {}) : undefined;
+      return found === undefined || found.type === command.type
+        ? editOf(command, found?.elements ?? {})
+        : undefined;
   }
 }
 
@@ -63,7 +85,11 @@ function editOf(
   const { [name]: old, ...elements } = before;
   if (command.kind === 'add' && type === 'string') {
     const isInteger = Number.isInteger(command.amount);
-    return { kind: 'edit', name: isInteger ? 'add' : 'add-float', words: [Buffer.from(String(command.amount))] };
+    return {
+      kind: 'edit',
+      name: isInteger ? 'add' : 'add-float',
+      words: [Buffer.from(String(command.amount))],
+    };
   }
   let reported: ElementChange['kind'] = 'written';
   if (command.kind === 'write') elements[name] = command.value;
@@ -77,7 +103,10 @@ function editOf(
   }
   // A pop does not report what it removes.
   const isPop = reported === 'removed' && name === 'a';
-  const changes = { isCleared: false, elements: isPop ? [] : [{ kind: reported, name: Buffer.from(name) }] };
+  const changes = {
+    isCleared: false,
+    elements: isPop ? [] : [{ kind: reported, name: Buffer.from(name) }],
+  };
   if (Object.keys(elements).length === 0) return { kind: 'delete', changes };
   const value = headOf(type as CollectionType, elements);
   return { kind: 'put', value, expiresAt: 'keep', isCollection: true, changes };

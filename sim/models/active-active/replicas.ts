@@ -9,7 +9,12 @@ import { contextUpTo, LOG, positionIn } from '../../../src/dynamo/causality/posi
 import { ACTORS_MAX } from '../../../src/dynamo/causality/pruning.ts';
 import { EMPTY_OBJECT, isBehind, versionOf } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
-import { descends, EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../../src/dynamo/causality/version-vector.ts';
+import {
+  descends,
+  EMPTY_VECTOR,
+  mergeVectors,
+  type VersionVector,
+} from '../../../src/dynamo/causality/version-vector.ts';
 import { isErasable, raisedWatermark } from '../../../src/dynamo/objects/watermark-rules.ts';
 import { decideCommand, readValue } from './commands.ts';
 import type { Rules } from './rules.ts';
@@ -92,7 +97,8 @@ export class Replicas {
 
   /** Runs a command on a leader, which has read a majority. It numbers the write afterwards. */
   writeThroughLog(leader: Primary, command: Command, others: readonly Primary[]): void {
-    for (const copy of [this.#logged, ...others.map((each) => each.copy)]) this.deliver(leader, copy);
+    for (const copy of [this.#logged, ...others.map((each) => each.copy)])
+      this.deliver(leader, copy);
     const dot = { actor: LOG, counter: PROVISIONAL_POSITION };
     const copy = this.#run(leader.copy, command, { dot, time: this.#tick(leader) });
     if (copy === undefined) return;
@@ -129,14 +135,20 @@ export class Replicas {
     const crashes = Array.from({ length: ACTORS_MAX }, () => {
       return { actor: actorOf(CRASHER, LATE_INCARNATION + this.#crashCount++), counter: 1 };
     });
-    const long = { ...copy, object: { ...copy.object, context: mergeVectors(copy.object.context, crashes) } };
+    const long = {
+      ...copy,
+      object: { ...copy.object, context: mergeVectors(copy.object.context, crashes) },
+    };
     primary.copy = long;
     this.writeDirectly(primary, command);
     if (primary.copy === long) primary.copy = copy;
   }
 
   strip(primary: Primary): void {
-    this.#store(primary, { ...primary.copy, object: stored(this.#rules.strip(primary.copy.object, this.nowMs)) });
+    this.#store(primary, {
+      ...primary.copy,
+      object: stored(this.#rules.strip(primary.copy.object, this.nowMs)),
+    });
   }
 
   /** Closes a context, if all primaries confirm it. */
@@ -178,10 +190,17 @@ export class Replicas {
   #openPurge(): Purge {
     const others = [
       { actor: actorOf(OUTSIDER, this.#outsiderCount), counter: 1, isClosed: true } as const,
-      { actor: actorOf(CRASHER, LATE_INCARNATION + this.#crashCount - 1), counter: 1, isClosed: true } as const,
+      {
+        actor: actorOf(CRASHER, LATE_INCARNATION + this.#crashCount - 1),
+        counter: 1,
+        isClosed: true,
+      } as const,
     ];
     const applied = Math.max(...this.primaries.map(({ copy }) => positionIn(copy.object.context)));
-    const watermark = [contextUpTo(applied), others].reduce(mergeVectors, raisedWatermark(this.primaries));
+    const watermark = [contextUpTo(applied), others].reduce(
+      mergeVectors,
+      raisedWatermark(this.primaries),
+    );
     return { watermark, nowMs: this.nowMs, waiting: undefined };
   }
 

@@ -12,7 +12,11 @@ import { mergeVectors } from '../../../src/dynamo/causality/version-vector.ts';
 import { withTable } from '../../../src/dynamo/crdt/active-write.ts';
 import { baseOf, contentOf, groupByName, latestOf } from '../../../src/dynamo/crdt/shown-value.ts';
 import { siblingOf, tableOf, withShownValues } from '../../../src/dynamo/crdt/sibling-tables.ts';
-import { type DecidedWrite, type NextObjectOptions, nextObject } from '../../../src/dynamo/objects/next-object.ts';
+import {
+  type DecidedWrite,
+  type NextObjectOptions,
+  nextObject,
+} from '../../../src/dynamo/objects/next-object.ts';
 import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
 import { KEYSPACE } from './commands.ts';
 
@@ -90,7 +94,9 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
   },
   'an expired value with a table becomes a stub': {
     strip(object, horizonMs) {
-      const isExpired = object.siblings.some((each) => each.expiresAt > 0 && each.expiresAt <= horizonMs);
+      const isExpired = object.siblings.some(
+        (each) => each.expiresAt > 0 && each.expiresAt <= horizonMs,
+      );
       return isExpired ? stripExpired(withoutTables(object), horizonMs) : object;
     },
   },
@@ -103,7 +109,11 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
   },
   'the removal of the last element is a DEL': {
     write(known, write, options) {
-      return RULES.write(known, write.isTombstone ? { ...write, changes: undefined } : write, options);
+      return RULES.write(
+        known,
+        write.isTombstone ? { ...write, changes: undefined } : write,
+        options,
+      );
     },
   },
   'a DEL erases a lock that it has not seen': {
@@ -123,7 +133,8 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
   },
   'a write of an equal value gets no dot': {
     write(known, write, options) {
-      const isEqual = write.changes && known.siblings[0]?.value.equals(write.value) && write.previous;
+      const isEqual =
+        write.changes && known.siblings[0]?.value.equals(write.value) && write.previous;
       const changes = { isCleared: false, elements: [] };
       return RULES.write(known, isEqual ? { ...write, changes } : write, options);
     },
@@ -131,7 +142,11 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
   'a string has an origin, as in other keyspaces': {
     write(known, write, options) {
       if (write.isCollection || known.siblings[0]?.table) return RULES.write(known, write, options);
-      return nextObject(DEFAULT_KEYSPACE, known, write, { ...options, order: 'derived', mayCount: false }).object;
+      return nextObject(DEFAULT_KEYSPACE, known, write, {
+        ...options,
+        order: 'derived',
+        mayCount: false,
+      }).object;
     },
   },
 };

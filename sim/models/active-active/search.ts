@@ -42,11 +42,13 @@ export function runHistory(seed: number, defect: Partial<Rules> = {}): History {
   try {
     search.run();
   } catch (error) {
-    if (!(error instanceof Error)) throw error;
+    if (!(error instanceof Violation)) throw new Error(search.steps.join('\n'), { cause: error });
     violation = error.message;
   }
   return { steps: search.steps, violation, erasedCount: search.replicas.erasedCount };
 }
+
+class Violation extends Error {}
 
 class Search {
   readonly steps: string[] = [];
@@ -115,7 +117,9 @@ class Search {
     const type = this.#random.pick(this.#types);
     const expiresAt = this.#expiry();
     const command: Command =
-      type === 'string' ? { kind: 'set', value: 'outside', expiresAt } : { kind: 'store', type, names: NAMES };
+      type === 'string'
+        ? { kind: 'set', value: 'outside', expiresAt }
+        : { kind: 'store', type, names: NAMES };
     this.replicas.writeFromOutside(primary, command, expiresAt);
   }
 
@@ -127,11 +131,17 @@ class Search {
     const amount = this.#random.pick([1, 2, 5, -3, 0.25]);
     const number = String(100 * this.#below(9));
     const value = this.#below(4) === 0 ? `text${number}` : number;
-    if (type !== 'string') return this.#collectionCommand(type, { amount, value: type === 'hash' ? value : number });
-    return draw < 55 ? { kind: 'set', value, expiresAt: this.#expiry() } : { kind: 'add', type, name: '', amount };
+    if (type !== 'string')
+      return this.#collectionCommand(type, { amount, value: type === 'hash' ? value : number });
+    return draw < 55
+      ? { kind: 'set', value, expiresAt: this.#expiry() }
+      : { kind: 'add', type, name: '', amount };
   }
 
-  #collectionCommand(type: CollectionType, { amount, value }: { amount: number; value: string }): Command {
+  #collectionCommand(
+    type: CollectionType,
+    { amount, value }: { amount: number; value: string },
+  ): Command {
     const name = this.#random.pick(NAMES);
     const draw = this.#below(100);
     if (draw < 4) return { kind: 'store', type, names: [name] };
@@ -149,7 +159,8 @@ class Search {
     const { nowMs } = this.replicas;
     const shown = readValue(object, nowMs);
     const expected = new Outcome(seen).read();
-    const isLive = expected !== undefined && (expected.expiresAt === 0 || expected.expiresAt > nowMs);
+    const isLive =
+      expected !== undefined && (expected.expiresAt === 0 || expected.expiresAt > nowMs);
     checkEqual(shown, isLive ? expected : undefined, 'specification');
     const siblings = object.siblings.map((sibling) => siblingOf(wholeTableOf(sibling)));
     checkEqual(readValue({ ...object, siblings }, nowMs), shown, 'derivation');
@@ -197,12 +208,16 @@ function itemsOf({ siblings }: StoredObject) {
   const { entries, resets, versions } = wholeTableOf(siblings[0]!);
   return {
     versions: versions.map(({ actor, counter }) => ({ actor, counter })),
-    entries: entries.map((entry) => (entry.type === 'string' ? { ...entry, value: undefined } : entry)),
+    entries: entries.map((entry) =>
+      entry.type === 'string' ? { ...entry, value: undefined } : entry,
+    ),
     resets,
   };
 }
 
 function checkEqual(actual: unknown, expected: unknown, oracle: string): void {
   if (isDeepStrictEqual(actual, expected)) return;
-  throw new Error(`${oracle}: ${JSON.stringify(actual)} instead of ${JSON.stringify(expected)}`);
+  throw new Violation(
+    `${oracle}: ${JSON.stringify(actual)} instead of ${JSON.stringify(expected)}`,
+  );
 }

@@ -12,10 +12,20 @@ export type Command =
   | { readonly kind: 'store'; readonly type: CollectionType; readonly names: readonly string[] }
   | { readonly kind: 'delete' }
   | { readonly kind: 'expire'; readonly expiresAt: number }
-  | { readonly kind: 'write'; readonly type: CollectionType; readonly name: string; readonly value: string }
+  | {
+      readonly kind: 'write';
+      readonly type: CollectionType;
+      readonly name: string;
+      readonly value: string;
+    }
   | { readonly kind: 'remove'; readonly type: CollectionType; readonly name: string }
   /** The name of a string is empty. */
-  | { readonly kind: 'add'; readonly type: KeyType; readonly name: string; readonly amount: number };
+  | {
+      readonly kind: 'add';
+      readonly type: KeyType;
+      readonly name: string;
+      readonly amount: number;
+    };
 
 /** What a client reads. */
 export interface KeyValue {
@@ -92,7 +102,10 @@ export class Outcome {
   constructor(events: ReadonlySet<Event>) {
     const all = [...events];
     this.#events = all;
-    this.set = all.flatMap(({ set }) => set ?? []).sort(compare).at(-1);
+    this.set = all
+      .flatMap(({ set }) => set ?? [])
+      .sort(compare)
+      .at(-1);
     const deletes = all.filter(({ command }) => command.kind === 'delete');
     this.deleteTime = Math.max(0, ...deletes.map(({ time }) => time));
     this.#endTime = Math.max(this.deleteTime, ...all.map(({ expiredAt }) => expiredAt ?? 0));
@@ -130,7 +143,9 @@ export class Outcome {
       .filter((event) => holds === 'logged' || event.time >= this.#endTime)
       .filter((event) => !isSet || (event.set !== undefined && compare(event.set, set!) === 0))
       .map(({ expiry }) => expiry);
-    return settings.sort((a, b) => a.time - b.time || a.expiresAt - b.expiresAt).at(-1) ?? NO_SETTING;
+    return (
+      settings.sort((a, b) => a.time - b.time || a.expiresAt - b.expiresAt).at(-1) ?? NO_SETTING
+    );
   }
 
   /** Returns the totals that add to an element. */
@@ -163,7 +178,10 @@ export class Outcome {
 }
 
 /** Whether a command removes a write that it has seen. */
-function removes({ command, found, process }: Pick<Event, 'command' | 'found' | 'process'>, write: Write): boolean {
+function removes(
+  { command, found, process }: Pick<Event, 'command' | 'found' | 'process'>,
+  write: Write,
+): boolean {
   if (found === undefined || write.type !== found.type) return true;
   switch (command.kind) {
     case 'expire':
@@ -172,7 +190,9 @@ function removes({ command, found, process }: Pick<Event, 'command' | 'found' | 
     case 'remove':
       return write.name === command.name;
     case 'add':
-      return write.name === command.name && typeof write.value !== 'string' && write.process === process;
+      return (
+        write.name === command.name && typeof write.value !== 'string' && write.process === process
+      );
     default:
       return true;
   }
@@ -238,7 +258,8 @@ function holdsAfter({ command, isLogged }: Execution, found: KeyValue | undefine
 
 function settingAfter(execution: Execution, before: Outcome, found: KeyValue | undefined): Setting {
   const { command, isAbsent, time } = execution;
-  if (command.kind === 'set' || command.kind === 'expire') return { time, expiresAt: command.expiresAt };
+  if (command.kind === 'set' || command.kind === 'expire')
+    return { time, expiresAt: command.expiresAt };
   if (command.kind === 'store') return { time, expiresAt: 0 };
   const old = before.setting();
   if (found !== undefined) return holdsAfter(execution, found) ? old : { ...old, expiresAt: 0 };

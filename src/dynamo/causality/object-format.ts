@@ -241,6 +241,11 @@ export function isCountedFormat(format: number): boolean {
   return format === COUNTED_FORMAT || format === COUNTED_ORIGIN_FORMAT;
 }
 
+/** Whether a counter or a table follows the values, so that a version is never the whole object. */
+export function isMergedFormat(format: number): boolean {
+  return isCountedFormat(format) || format === TABLE_FORMAT;
+}
+
 /** Returns the highest flags value that a string or tombstone may have in this format. */
 export function flagsMaxOf(format: number): number {
   return TOMBSTONE | EXPIRES | (format < ORIGIN_FORMAT ? 0 : DERIVED | BLIND_DELETE);

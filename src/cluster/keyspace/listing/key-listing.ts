@@ -12,6 +12,7 @@ import { fanOut } from '../../../base/fan-out.ts';
 import type { Clock } from '../../../base/host/host.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { hasLiveSibling, mergeObjects } from '../../../dynamo/causality/siblings.ts';
+import { descends } from '../../../dynamo/causality/version-vector.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { type ClusterView, localFirst } from '../../../dynamo/protocol/cluster-view.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
@@ -135,9 +136,10 @@ async function listRange(
   }
   const end = commonEnd(listings);
   const nowMs = view.wallMs();
+  const keyExists = (key: Buffer) => page.keyExists({ keyspace: number, key });
   const keys = page.includesStale
     ? keysLiveOnAnyReplica(found, nowMs)
-    : await liveKeys(found, nowMs, (key) => page.keyExists({ keyspace: number, key }));
+    : await liveKeys(found, { keyspace, keyExists, nowMs });
   if ('kind' in keys) return keys;
   const typed = found.filter(({ typedCopies }) => typedCopies === listings.length);
   return {
@@ -304,16 +306,24 @@ async function localListing(
   }
 }
 
+interface LivenessOptions {
+  readonly keyspace: Keyspace;
+  readonly nowMs: number;
+  keyExists(key: Buffer): Promise<boolean | NoResponse>;
+}
+
 /** Returns the keys that have a live value. The reads of disputed keys also repair them. */
 async function liveKeys(
   found: readonly KeyVersions[],
-  nowMs: number,
-  keyExists: (key: Buffer) => Promise<boolean | NoResponse>,
+  { keyExists, keyspace, nowMs }: LivenessOptions,
 ): Promise<Buffer[] | NoResponse> {
-  const live = found.filter((each) => seemsLive(each, nowMs));
+  // In an active-active keyspace, concurrent versions do not tell whether their merge is empty.
+  const needsMerge = (each: KeyVersions) => keyspace.isActiveActive === true && isConcurrent(each);
+  const live = found.filter((each) => needsMerge(each) || seemsLive(each, nowMs));
+  const disputed = live.filter((each) => isMissingInAny(each) || needsMerge(each));
   const missing = new Set<Buffer>();
   let failure: NoResponse | undefined;
-  await fanOut(live.filter(isMissingInAny), CONCURRENT_READS_MAX, async ({ key }) => {
+  await fanOut(disputed, CONCURRENT_READS_MAX, async ({ key }) => {
     const exists = failure ?? (await keyExists(key));
     if (exists === false) missing.add(key);
     else if (exists !== true) failure = exists;
@@ -331,6 +341,12 @@ function countDisputed(found: readonly KeyVersions[], nowMs: number): number {
 
 function isMissingInAny({ versions }: KeyVersions): boolean {
   return versions.includes(undefined);
+}
+
+/** Whether no version has seen all the others. */
+function isConcurrent({ versions }: KeyVersions): boolean {
+  const contexts = versions.flatMap((version) => (version ? [version.context] : []));
+  return !contexts.some((context) => contexts.every((other) => descends(context, other)));
 }
 
 function seemsLive({ versions }: KeyVersions, nowMs: number): boolean {

@@ -19,7 +19,7 @@ import { ByteReader, ByteSpan } from '../../../../base/bytes.ts';
 import { SLOT_DIGEST_RELEASE } from '../../../../base/release.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
 import type { Digest } from '../../../../parts/storage/engine-key.ts';
-import { isCountedFormat, readVersion } from '../../../causality/object-format.ts';
+import { isMergedFormat, readVersion } from '../../../causality/object-format.ts';
 import { isStillLive } from '../../../objects/expiry-rules.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { isSameDigest } from '../../../protocol/key-digest.ts';
@@ -253,7 +253,7 @@ export class RemoteRead {
   #hasWholeEntry(): boolean {
     const { bytes, from, length } = this.#content;
     if (length > this.#versionLength) return true;
-    if (length === 0 || isCountedFormat(bytes[from] as number)) return false;
+    if (length === 0 || isMergedFormat(bytes[from] as number)) return false;
     return readVersion(new ByteReader(bytes, from)).siblings.every((each) => each.isTombstone);
   }
 
