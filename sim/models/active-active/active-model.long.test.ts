@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { CANARIES } from './rules.ts';
 import { runHistory } from './search.ts';
 
-const HISTORIES = Number(process.env['KVORUM_MODEL_HISTORIES'] ?? 800);
+const HISTORIES = Number(process.env.KVORUM_MODEL_HISTORIES ?? 800);
 /** The rarest defect appears in about one of 200 histories. */
 const CANARY_HISTORIES_MAX = 3_000;
 

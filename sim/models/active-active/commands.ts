@@ -79,7 +79,7 @@ function changeOf(command: Command, found: KeyValue | undefined): Change | undef
 
 function editOf(
   command: Extract<Command, { name: string }>,
-  before: KeyValue['elements'],
+  before: Record<string, string>,
 ): Change | undefined {
   const { name, type } = command;
   const { [name]: old, ...elements } = before;

@@ -111,7 +111,7 @@ test('increments of floats add up exactly, and keep the rounding of each command
   deepEqual(read(mergeStored(east, west)), { a: '0.3', big: 'inf' });
   const rounded = incrementScores(east, EAST, { a: String(0.1 + 0.2) });
   const other = incrementScores(EMPTY_OBJECT, WEST, { b: '1' });
-  equal(read(mergeStored(rounded, other))['a'], '0.30000000000000004');
+  equal(read(mergeStored(rounded, other)).a, '0.30000000000000004');
 });
 
 test('an increment that reaches infinity counts as a write', () => {
