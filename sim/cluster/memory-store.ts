@@ -40,7 +40,7 @@ export class MemoryStore implements BackupStore, StoreWriter {
   async create(name: string) {
     const chunks: Buffer[] = [];
     return {
-      append: async (bytes: Buffer) => void chunks.push(bytes),
+      append: async (bytes: Buffer) => void chunks.push(Buffer.from(bytes)),
       commit: async () => void this.#files.set(name, Buffer.concat(chunks)),
       abandon: async () => undefined,
     };

@@ -5,6 +5,8 @@ import { deepEqual, ok } from 'node:assert/strict';
 import { mock } from 'node:test';
 import { RemotePeers } from '../../src/cluster/node/transport/remote-peers.ts';
 import { MemtableSource, TableSource } from '../../src/parts/storage/scan-merge.ts';
+import { BLOCK_BYTES } from '../../src/parts/storage/sstable/block.ts';
+import { TablePieces } from '../../src/parts/storage/sstable/table-pieces.ts';
 import { Table } from '../../src/parts/storage/sstable/table-reader.ts';
 import { ValueFiles } from '../../src/parts/storage/values/value-files.ts';
 import { ReplyError, type Word } from '../cluster/redis-client.ts';
@@ -78,7 +80,8 @@ export class ListingScenario extends RedisScenario {
   /** Returns the result of `work`, and what all nodes have read and requested meanwhile. */
   async measure<Result>(work: () => Promise<Result>) {
     const sources = [MemtableSource, TableSource].map(({ prototype }) => countEntries(prototype));
-    const blocks = mock.method(Table.prototype, 'readBlock').mock;
+    const samples = mock.method(Table.prototype, 'readBlock').mock;
+    const stretches = mock.method(TablePieces.prototype, 'readStretch').mock;
     const values = mock.method(ValueFiles.prototype, 'read').mock;
     const requests = mock.method(RemotePeers.prototype, 'sendRequest').mock;
     try {
@@ -87,13 +90,16 @@ export class ListingScenario extends RedisScenario {
       return {
         result,
         entries: sources.reduce((sum, { count }) => sum + count, 0),
-        sampledBlocks: blocks.callCount(),
+        sampledBlocks: samples.callCount(),
+        /** The bytes that cursors have read from tables, as a number of blocks. */
+        blocks:
+          stretches.calls.reduce((sum, call) => sum + call.arguments[0].length, 0) / BLOCK_BYTES,
         largeValues: values.callCount(),
         keyReads: kinds.filter((kind) => READ_REQUESTS.test(kind)).length,
         requests: kinds.filter((kind) => LISTING_REQUESTS.test(kind)).length,
       };
     } finally {
-      for (const each of [...sources, blocks, values, requests]) each.restore();
+      for (const each of [...sources, samples, stretches, values, requests]) each.restore();
     }
   }
 }

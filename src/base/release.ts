@@ -55,6 +55,9 @@ export const ACTIVE_ACTIVE_RELEASE = 7;
 /** The first release that confirms reads by the digests of slots (reads/vouching.ts). */
 export const SLOT_DIGEST_RELEASE = 7;
 
+/** The first release that reads tables with a prefix index (sstable/prefix-index.ts). */
+export const PREFIX_INDEX_RELEASE = 7;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

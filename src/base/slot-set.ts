@@ -74,6 +74,16 @@ export class SlotSet implements Iterable<Slot> {
   }
 
   has(slot: Slot): boolean {
+    return this.#countBordersUpTo(slot) % 2 === 1;
+  }
+
+  /** Returns the lowest slot of the set that is not below `slot`. */
+  findFrom(slot: Slot): Slot | undefined {
+    const passed = this.#countBordersUpTo(slot);
+    return passed % 2 === 1 ? slot : (this.#borders[passed] as Slot | undefined);
+  }
+
+  #countBordersUpTo(slot: Slot): number {
     const borders = this.#borders;
     let passed = 0;
     for (let end = borders.length; passed < end; ) {
@@ -81,7 +91,7 @@ export class SlotSet implements Iterable<Slot> {
       if ((borders[middle] as number) <= slot) passed = middle + 1;
       else end = middle;
     }
-    return passed % 2 === 1;
+    return passed;
   }
 
   equals(other: SlotSet): boolean {

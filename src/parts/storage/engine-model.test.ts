@@ -289,7 +289,13 @@ class Run {
     state: ReadonlyMap<string, ModelEntry>,
     whole: ScanRange,
   ): Promise<void> {
-    const limits = { entriesMax: this.#random.between(1, 300), bytesMax: 20_000 };
+    const prefix = this.#random.chance(0.5) ? this.#key().slice(0, this.#random.between(1, 4)) : '';
+    const limits = {
+      entriesMax: this.#random.pick([1, 7, 40, 300]),
+      bytesMax: 20_000,
+      prefix: Buffer.from(prefix),
+      copiesLazily: this.#random.chance(0.5),
+    };
     const entries: Entry[] = [];
     for (let range: ScanRange | undefined = whole; range !== undefined; ) {
       const portion: ScanPortion = await this.#settled(reader.scan(range, limits));
@@ -301,7 +307,8 @@ class Run {
     const shown = entries.map((entry) => {
       return `${nameOf(entry)} ${entry.value.toString('latin1')} ${entry.sequence}`;
     });
-    deepEqual(shown, expected(state, whole));
+    const hasPrefix = (line: string) => line.split(' ')[1]?.startsWith(prefix);
+    deepEqual(shown, expected(state, whole).filter(hasPrefix));
   }
 
   #takeSnapshot(): void {

@@ -94,6 +94,13 @@ export interface ScanLimits {
    * bytes around them. The portion may still have such entries.
    */
   readonly marks?: number;
+  /**
+   * Limits the scan to the keys that begin with these bytes. It reads at most about one further
+   * block for each slot and run, and far fewer in tables with a prefix index.
+   */
+  readonly prefix?: Buffer | undefined;
+  /** Whether the scan reads so much that its blocks are not worth a place in the cache. */
+  readonly isSinglePass?: boolean;
 }
 
 /**
@@ -124,8 +131,8 @@ export interface Entry extends EngineKey, Stored {
 
 export interface ScanPortion {
   /**
-   * The entries, ordered by slot and then by key bytes. Where many keys were removed, a portion may
-   * be empty even though more portions follow.
+   * The entries, ordered by slot and then by key bytes. Where many keys were removed or lack the
+   * prefix, a portion may be empty even though more portions follow.
    */
   readonly entries: readonly Entry[];
   /** Range of the next portion; undefined at the end of the scan. */

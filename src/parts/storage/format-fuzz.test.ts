@@ -27,7 +27,7 @@ import {
 import { ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import type { ErrorCode } from '../../base/errors.ts';
-import { asAddress, SLOT_COUNT, uuidFromBytes } from '../../base/ids.ts';
+import { asAddress, SLOT_COUNT, type Slot, uuidFromBytes } from '../../base/ids.ts';
 import { compress, compressedBytesMax, decompress } from '../../base/lz4.ts';
 import { ChangeView } from './change-view.ts';
 import type { SlotRange } from './engine.ts';
@@ -41,6 +41,7 @@ import { BlockWriter, entriesOf, findInBlock } from './sstable/block.ts';
 import { BlockIndex, checkIndex, DirectoryWriter } from './sstable/block-index.ts';
 import { convertIndex, splitFilter } from './sstable/earlier-table.ts';
 import { checkPartition, FilterWriter, hashOfTableKey, mayContain } from './sstable/filter.ts';
+import { findSlots, listIndexBlocks } from './sstable/prefix-index.ts';
 import { decodeProperties, encodeProperties } from './sstable/sstable-format.ts';
 import type { TableEntry } from './table-entry.ts';
 import { decodeManifest, encodeManifest } from './tables/manifest.ts';
@@ -159,7 +160,7 @@ const PROPERTIES = {
   values: [5, 700].map((file) => ({ file, values: 3, bytes: 2 ** 30 })),
   // Two sample points; the second has an expiry.
   sample: Buffer.from('02' + '04000007618002' + '00' + '040000087a8002' + '7f' + 'a08d06', 'hex'),
-  ...{ marks: 5, firstExpiryMs: 100_000, filters: 1, copiesBytes: 40 },
+  ...{ marks: 5, firstExpiryMs: 100_000, filters: 1, copiesBytes: 40, prefixIndexBytes: 30 },
 };
 const POINTER = { file: 700, offset: 2 ** 30, pieceBytes: 9_005, valueBytes: 20_000 };
 const IDENTITY = { ...OWNER, incarnation: 28_000_000, closedAt: 2 ** 41 };
@@ -295,6 +296,31 @@ const PARSERS: readonly Parser[] = [
     read(bytes) {
       const properties = decodeProperties(bytes);
       deepEqual(decodeProperties(encodeProperties(properties)), properties);
+    },
+  },
+  {
+    name: 'directory of a prefix index',
+    // The first section has two blocks, and the second has none.
+    samples: [
+      Buffer.from(
+        '00 0007 0109 09 002001 61 2010 02 6262 01 0000 0000 00'.replaceAll(' ', ''),
+        'hex',
+      ),
+    ],
+    codes: ['BAD_BYTES'],
+    read(bytes) {
+      for (const { offset, length } of listIndexBlocks(bytes, 100)) ok(offset + length <= 100);
+    },
+  },
+  {
+    name: 'block of a prefix index',
+    // The entries are `user:1` in slot 9 and `user:2` in slot 300.
+    samples: [Buffer.from('ff0006757365723a310002' + '11320125', 'hex')],
+    codes: ['BAD_BYTES'],
+    read(bytes) {
+      const section = { fromSlot: 7 as Slot, toSlot: 300 as Slot };
+      for (const slot of findSlots(bytes, section, Buffer.from('user:')))
+        ok(slot >= 7 && slot <= 300);
     },
   },
   {

@@ -106,13 +106,13 @@ test('the manifest has the bytes of its example', () => {
   // is 2^40, and the log continues in segment 2 with write 6. The table has the marks 5 and the
   // first expiry 300, and the value file has 16,421 bytes, of which 20 were dropped.
   const expected = `
-    4b564d46 00000006  05 02 02 01
+    4b564d46 00000007  05 02 02 01
                        01 00 02 c301 03 01  04 00000761  04 00000763  01 03  01 02 01 898001  00
                        05 ac02
                        01  02 a58001 14
                        01  00 0000 3fff 04
                        808080808020  01  00 02  07 02  01 01  01  00 01  09 00000102ffffffff
-                       e216aff8`;
+                       4c1dfc6c`;
   equal(manifest.toString('hex'), toHex(expected));
 });
 
@@ -126,7 +126,7 @@ test('the scrub progress file has the bytes of its example', () => {
   equal(progress.toString('hex'), toHex(expected));
 });
 
-test('a table has the bytes of its example', async () => {
+test('a table of format 6 has the bytes of its example', async () => {
   const tests = new TestTables();
   const entries = [
     entry('\0*\x07user:1', 'ada', 9),
@@ -134,7 +134,7 @@ test('a table has the bytes of its example', async () => {
     tableRemoval('\0*\x07user:2', 8),
     examplePointerEntry(),
   ];
-  await tests.run(() => tests.write(1, entries));
+  await tests.run(() => tests.write(1, entries, { format: 6 }));
   // Table 1 has `user:1` = `ada` (sequence 9), `user:17` = `alan` (300), a removal of `user:2` (8)
   // and `user:3` = the first value of value file 2 (7), all in slot 0x2a07.
   const expected = `
@@ -147,6 +147,31 @@ test('a table has the bytes of its example', async () => {
     properties  00 04 01 07 ac02 09 002a07757365723a31 09 002a07757365723a33 31  01 02 01 16  01
                 00  ff 00 01 00  a05ff7b1
     footer      0000000000000056 0000001e 0000001e 00000029 00000001 00000006 2b8d5ece 4b565442`;
+  equal(tests.bytesOf(1).toString('hex'), toHex(expected));
+});
+
+test('a table with a prefix index has the bytes of its example', async () => {
+  const tests = new TestTables();
+  const keys = ['\0\0\x04user:23', '\0\0\x06{q}a', '\0\0\x06{q}b', '\0\0\x09user:17'];
+  await tests.run(() =>
+    tests.write(
+      1,
+      keys.map((key) => entry(key, 'v')),
+    ),
+  );
+  // The prefix index has one section, for slots 4 to 9. Its block has `user:1` in slot 9, `user:2`
+  // in slot 4, and `{` in slot 6.
+  const expected = `
+    block       00 0001 00000024 0000 0000  00 0a 02 000004757365723a3233  02 05 02 067b717d61
+                06 01 02 62  02 08 02 09757365723a3137  0476 0476 0476 0476  6698bc27
+    index       00 00000001  0000000000 0000003b ff 000000000001 00000001  00  d72a2f00
+    prefixes    00 ff 00 06 757365723a31 05  11 32 00  61 7b 02  8a1cbadf
+    sections    00 00 0004 0009 09  59 15 06 757365723a31  13c6a9df
+    filter      00 514e28b7 01 0000000a 0000000000003e004900004e002f0000 26d86a9c
+    directory   00 00000001  000000003b 0000001e ff 000000000001 00000001  00  4457680c
+    properties  00 04 00 01 01 0a 000004757365723a3233 0a 000009757365723a3137 26  00  01 00
+                ff 00 01 00 14  67d12861
+    footer      0000000000000082 0000001e 0000001e 00000028 00000001 00000007 d4bebc1e 4b565442`;
   equal(tests.bytesOf(1).toString('hex'), toHex(expected));
 });
 

@@ -3,6 +3,8 @@
 // replaced. A read keeps the view that it started with, however long it waits. A snapshot is a view
 // without the active memtable.
 
+import { thenOrNow } from '../../base/maybe-promise.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { intersection, keyAt, spanOf, spanOfSlots } from './compaction/key-region.ts';
 import type { DropMap } from './drop-map.ts';
 import type {
@@ -18,15 +20,18 @@ import type { EngineKey, Stored } from './engine-key.ts';
 import { KeySpan } from './engine-key.ts';
 import { sampleKeys } from './key-sample.ts';
 import type { Memtable } from './memtable/memtable.ts';
+import { PausedScans } from './paused-scans.ts';
 import {
   boundsOf,
-  type EntrySource,
+  boundsOfPrefix,
   type Gap,
   LargeValueReads,
   MemtableSource,
   ScanMerge,
+  type TableSource,
 } from './scan-merge.ts';
 import { hashOfTableKey } from './sstable/filter.ts';
+import { PrefixRanges } from './sstable/prefix-ranges.ts';
 import { damageOf, type Table } from './sstable/table-reader.ts';
 import {
   engineKeyOf,
@@ -72,6 +77,7 @@ export class LayeredView implements Reader {
   readonly #drops: DropMap;
   readonly #abandoned: AbandonedSlots;
   readonly #onError: (error: unknown) => void;
+  readonly #paused = new PausedScans();
 
   /** `onError` is called with every error that a read throws, rejects with or skips. */
   constructor(layers: Layers, onError: (error: unknown) => void) {
@@ -148,16 +154,26 @@ export class LayeredView implements Reader {
   }
 
   scan(range: ScanRange, limits: ScanLimits): ScanPortion | Promise<ScanPortion> {
+    if (limits.prefix?.length === 0) return this.scan(range, { ...limits, prefix: undefined });
     return this.#runRead(() => {
       const largeValues = new LargeValueReads(
         this.tables.values,
         range,
         limits.skipsCorrupt && !limits.listsLostValues ? this.#onError : undefined,
       );
-      const portion = this.#merge(range, limits, largeValues).run();
-      return portion instanceof Promise
-        ? portion.then((each) => largeValues.fill(each))
-        : largeValues.fill(portion);
+      const { sources, gaps } = this.#openTables(range, limits);
+      const { changedSince = -1 } = limits;
+      const memtables = this.#memtables
+        .filter(({ lastSequence }) => lastSequence > changedSince)
+        .map((memtable) => new MemtableSource(memtable, range, limits));
+      const request = { range, limits, drops: this.#drops };
+      const merge = new ScanMerge(request, [...memtables, ...sources], gaps, largeValues);
+      return thenOrNow(merge.run(), (portion) => {
+        // Which suspects a portion reads depends on its range.
+        const mayResume = sources.length > 0 && this.tables.suspects.length === 0 && merge.pause();
+        if (mayResume) this.#paused.pause(portion.next as ScanRange, limits, sources);
+        return largeValues.fill(portion);
+      });
     });
   }
 
@@ -241,14 +257,14 @@ export class LayeredView implements Reader {
     return this.tables.values.stored(state);
   }
 
-  #merge(range: ScanRange, limits: ScanLimits, largeValues: LargeValueReads): ScanMerge {
-    const bounds = boundsOf(range);
-    const { changedSince = -1 } = limits;
-    const memtables = this.#memtables.filter(({ lastSequence }) => lastSequence > changedSince);
-    const sources: EntrySource[] = memtables.map((memtable) => {
-      return new MemtableSource(memtable, range, limits);
-    });
-    const { marks } = limits;
+  #openTables(
+    range: ScanRange,
+    limits: ScanLimits,
+  ): { readonly sources: readonly TableSource[]; readonly gaps: readonly Gap[] } {
+    const resumed = this.#paused.resume(range, limits);
+    if (resumed !== undefined) return { sources: resumed, gaps: [] };
+    const { changedSince = -1, marks, prefix } = limits;
+    const bounds = boundsOfPrefix(range, prefix);
     const reaches = (table: LiveTable) => {
       return (
         table.info.sequenceMax > changedSince && this.#firstVisible(table, range) !== undefined
@@ -264,13 +280,14 @@ export class LayeredView implements Reader {
       bounds,
       changedSince: limits.changedSince,
       marks,
+      ranges: prefix && new PrefixRanges(range.keyspace, prefix, SlotSet.ofSpans([range])),
+      fillCache: !limits.isSinglePass,
       suspects,
       reaches,
       isAbandoned,
     };
-    sources.push(...sourcesOfTables(this.tables, scan));
     const gaps = suspects.flatMap((table) => this.#gapsOf(table, range));
-    return new ScanMerge({ range, limits, drops: this.#drops }, sources, gaps, largeValues);
+    return { sources: sourcesOfTables(this.tables, scan), gaps };
   }
 
   /**

@@ -10,13 +10,15 @@
 //
 // Each source is a memtable, or one or more tables of a level, and reads at most a portion or a few
 // blocks ahead. For a large value the portion initially holds a pointer, which LargeValueReads then
-// resolves.
+// resolves. The sources of the tables can serve the next portion too (paused-scans.ts).
 
+import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
 import type { DropMap } from './drop-map.ts';
 import type { Entry, ScanLimits, ScanPortion, ScanRange } from './engine.ts';
 import type { EngineKey } from './engine-key.ts';
 import type { Memtable, MemtablePortion } from './memtable/memtable.ts';
+import { isProgress, progressAt } from './sstable/prefix-ranges.ts';
 import type { EntryBlocks } from './sstable/table-cursor.ts';
 import { isCorruption } from './storage-errors.ts';
 import {
@@ -49,6 +51,8 @@ const NUL = Buffer.alloc(1);
  * milliseconds, after which the portion ends so that other requests can run.
  */
 const HIDDEN_MAX = 4096;
+/** The work before a report of progress (prefix-ranges.ts) counts as this many hidden keys. */
+const HIDDEN_PER_PROGRESS = 256;
 /** With `copiesLazily`, each copy from a memtable is half as large as all copies before it. */
 const LAZY_ENTRIES_MIN = 16;
 
@@ -59,6 +63,14 @@ export function boundsOf({ keyspace, fromSlot, toSlot, after }: ScanRange): KeyB
   to.writeUInt16BE(Math.min(toSlot, SLOT_COUNT - 1) + 1, 1);
   // The smallest key greater than `after` is `after` with a zero byte appended.
   return { from: after === undefined ? from : Buffer.concat([from, NUL]), to };
+}
+
+/** Like boundsOf(), without the keys of the first slot that precede the prefix. */
+export function boundsOfPrefix(range: ScanRange, prefix: Buffer | undefined): KeyBounds {
+  const bounds = boundsOf(range);
+  if (prefix === undefined) return bounds;
+  const from = tableKeyOf({ keyspace: range.keyspace, slot: range.fromSlot, key: prefix });
+  return from.compare(bounds.from) > 0 ? { from, to: bounds.to } : bounds;
 }
 
 /** Returns the part of the range that follows the given key. */
@@ -82,6 +94,8 @@ export class ScanMerge {
   #hidden = 0;
   /** Sources from this index on have not delivered their first entry yet. */
   #primed = 0;
+  /** The key at which the portion has reached a limit. */
+  #pausedAt: TableKey | undefined;
 
   /** `gaps` must contain only gaps that overlap the range. */
   constructor(
@@ -108,6 +122,20 @@ export class ScanMerge {
     }
   }
 
+  /**
+   * Gives the table sources their next entries back, so that another merge can continue with them.
+   * Returns false unless the portion has ended at a limit.
+   */
+  pause(): boolean {
+    const pausedAt = this.#pausedAt;
+    if (pausedAt === undefined) return false;
+    for (const [index, source] of this.#sources.entries()) {
+      const head = this.#heads[index];
+      if (source instanceof TableSource && head?.key.compare(pausedAt) === 1) source.stepBack();
+    }
+    return true;
+  }
+
   #run(): ScanPortion | Promise<ScanPortion> {
     while (this.#primed < this.#sources.length) {
       const waiting = this.#advance(this.#primed);
@@ -124,10 +152,10 @@ export class ScanMerge {
       }
       if (isFinished) return { entries: this.#entries, next: undefined };
       if (!this.#isVisible(entry)) {
-        this.#hidden += 1;
-        if (this.#hidden === HIDDEN_MAX) return this.#portionUpTo(engineKeyOf(entry.key));
+        this.#hidden += isProgress(entry) ? HIDDEN_PER_PROGRESS : 1;
+        if (this.#hidden >= HIDDEN_MAX) return this.#endAtLimit(engineKeyOf(entry.key));
       } else if (!this.#add(entry)) {
-        return this.#portionUpTo(this.#entries.at(-1) as Entry);
+        return this.#endAtLimit(this.#entries.at(-1) as Entry);
       }
       const waiting = this.#advancePast(entry.key);
       if (waiting !== undefined) return this.#resumeAfter(waiting);
@@ -217,6 +245,11 @@ export class ScanMerge {
     return true;
   }
 
+  #endAtLimit(last: EngineKey): ScanPortion {
+    this.#pausedAt = tableKeyOf(last);
+    return this.#portionUpTo(last);
+  }
+
   #portionUpTo(entry: EngineKey): ScanPortion {
     return { entries: this.#entries, next: rangeAfter(this.#range, entry) };
   }
@@ -255,20 +288,21 @@ export class MemtableSource implements EntrySource {
   }
 
   next(): TableEntry | undefined {
-    const { entries, next } = this.#portion;
+    const { entries, hasSearchedLong, next } = this.#portion;
     const entry = entries[this.#at++];
     if (entry !== undefined) return entry;
     if (next === undefined) return undefined;
+    if (hasSearchedLong && this.#at === entries.length + 1) return progressAt(boundsOf(next).from);
     this.#portion = this.#copy(next);
     this.#at = 0;
     return this.next();
   }
 
   #copy(range: ScanRange): MemtablePortion {
-    const { bytesMax, changedSince, copiesLazily } = this.#limits;
+    const { bytesMax, changedSince, copiesLazily, prefix } = this.#limits;
     if (!copiesLazily) return this.#memtable.scan(range, this.#limits);
     const entriesMax = Math.max(LAZY_ENTRIES_MIN, this.#copied >> 1);
-    const portion = this.#memtable.scan(range, { entriesMax, bytesMax, changedSince });
+    const portion = this.#memtable.scan(range, { entriesMax, bytesMax, changedSince, prefix });
     this.#copied += portion.entries.length;
     return portion;
   }
@@ -295,6 +329,12 @@ export class TableSource implements EntrySource {
       this.#setBlock(block);
     }
     return this.#block[this.#at++];
+  }
+
+  /** Makes next() return the last entry again. */
+  stepBack(): void {
+    assert(this.#at > 0, 'only an entry of the current block is given back');
+    this.#at -= 1;
   }
 
   #nextOf(block: readonly TableEntry[] | undefined): ReturnType<TableSource['next']> {

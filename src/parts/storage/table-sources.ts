@@ -7,9 +7,11 @@
 // usually rule it out. Memtables are merged completely. A suspect may be newer or older than any
 // other table, so a scan that reaches one reads everything.
 
+import { ByteSpan } from '../../base/bytes.ts';
 import { type MaybePromise, mapInTurn, someInTurn, thenOrNow } from '../../base/maybe-promise.ts';
-import { type EntrySource, type KeyBounds, TableSource } from './scan-merge.ts';
+import { type KeyBounds, TableSource } from './scan-merge.ts';
 import { hashOfTableKey } from './sstable/filter.ts';
+import { hasPrefix, type PrefixRanges, progressAt } from './sstable/prefix-ranges.ts';
 import type { CursorOptions, EntryBlocks } from './sstable/table-cursor.ts';
 import { damageOf, type Table } from './sstable/table-reader.ts';
 import { ALL_MARKS, REMOVAL, type TableEntry, type TableKey } from './table-entry.ts';
@@ -24,6 +26,10 @@ export interface TableScan {
   readonly marks: number | undefined;
   /** See ScanLimits.changedSince. */
   readonly changedSince: number | undefined;
+  /** The keys of ScanLimits.prefix in all slots of the scan. */
+  readonly ranges: PrefixRanges | undefined;
+  /** Whether the blocks that the scan reads are added to the cache. */
+  readonly fillCache: boolean;
   /** The suspects that the scan reaches. */
   readonly suspects: readonly LiveTable[];
   /** Whether the entry's slot has abandoned the suspect. */
@@ -32,21 +38,28 @@ export interface TableScan {
   readonly reaches: (table: LiveTable) => boolean;
 }
 
-export function sourcesOfTables(set: TableSet, scan: TableScan): EntrySource[] {
+/** The runs share this much memory for the blocks that they read ahead. */
+const READ_AHEAD_BYTES = 512 * 1024;
+/** A larger read would go to the thread pool even if the page cache has its bytes. */
+const READ_BYTES_MAX = 64 * 1024;
+
+export function sourcesOfTables(set: TableSet, scan: TableScan): TableSource[] {
   const { marks, suspects } = scan;
   const runs = [...set.level0.map((table) => [table]), ...set.levels];
+  const readBytesMax = Math.min(READ_BYTES_MAX, READ_AHEAD_BYTES / runs.length);
   if (marks === undefined || suspects.length > 0) {
     const readable = suspects.filter(({ content }) => damageOf(content) === undefined);
     return [
-      ...runs.map((run) => new TableSource(cursorsOf(run, scan, {}))),
+      ...runs.map((run) => new TableSource(cursorsOf(run, scan, { readBytesMax }))),
       ...readable.map((table) => new TableSource(cursorsOfSuspect(table, scan))),
     ];
   }
-  const sources: EntrySource[] = [];
+  const sources: TableSource[] = [];
   for (const [index, run] of runs.entries()) {
     const newer = runs.slice(0, index);
     for (const readsCopies of [false, true]) {
-      sources.push(new TableSource(cursorsOf(run, scan, { marks, readsCopies }, newer)));
+      const options = { marks, readsCopies, readBytesMax };
+      sources.push(new TableSource(cursorsOf(run, scan, options, newer)));
     }
   }
   return sources;
@@ -75,16 +88,24 @@ function firstEndingFrom(run: Run, key: TableKey): number {
 /** Entries whose keys are also in one of the runs `newer` are returned as removals. */
 function* cursorsOf(
   run: Run,
-  { bounds, changedSince, reaches }: TableScan,
+  { bounds, changedSince, fillCache, ranges, reaches }: TableScan,
   options: CursorOptions,
   newer: readonly Run[] = [],
 ): Generator<EntryBlocks, void> {
   for (const table of tablesWithin(run, bounds)) {
     const hasMarks = ((table.info.marks ?? ALL_MARKS) & (options.marks ?? 0)) !== 0;
     if ((options.marks !== undefined && !hasMarks) || !reaches(table)) continue;
+    if (ranges !== undefined) {
+      const { firstKey, lastKey } = table.info;
+      if (!ranges.overlaps(spanOver(firstKey), spanOver(lastKey))) continue;
+      const hasAdvanced = firstKey.compare(bounds.from) > 0 && !hasPrefix(firstKey, ranges.prefix);
+      if (hasAdvanced) yield blocksOf([progressAt(firstKey)]);
+    }
     const cursor = (table.content as Table).cursor(bounds.from, bounds.to, {
       ...options,
       changedSince,
+      fillCache,
+      ranges,
     });
     if (newer.length === 0) yield cursor;
     else
@@ -95,11 +116,22 @@ function* cursorsOf(
   }
 }
 
+function spanOver(key: TableKey): ByteSpan {
+  const span = new ByteSpan();
+  span.pointAt(key);
+  return span;
+}
+
+function blocksOf(entries: readonly TableEntry[]): EntryBlocks {
+  const blocks = [entries];
+  return { nextBlock: () => blocks.pop() };
+}
+
 function* cursorsOfSuspect(suspect: LiveTable, scan: TableScan): Generator<EntryBlocks, void> {
   const withoutAbandoned = (block: readonly TableEntry[] | undefined) => {
     return block?.filter((entry) => !scan.isAbandoned(suspect, entry));
   };
-  for (const cursor of cursorsOf([suspect], scan, {})) {
+  for (const cursor of cursorsOf([suspect], scan, { ignoresPrefixIndex: true })) {
     yield { nextBlock: () => thenOrNow(cursor.nextBlock(), withoutAbandoned) };
   }
 }

@@ -11,7 +11,10 @@ import {
   type Table,
   type TableCursor,
 } from '../../../src/parts/storage/sstable/table-reader.ts';
-import { TableWriter } from '../../../src/parts/storage/sstable/table-writer.ts';
+import {
+  TableWriter,
+  type TableWriterOptions,
+} from '../../../src/parts/storage/sstable/table-writer.ts';
 import {
   NEVER,
   REMOVAL,
@@ -41,11 +44,11 @@ export class TestTables {
   async write(
     number: number,
     entries: readonly TableEntry[],
-    options: { compression?: boolean; expectedEntries?: number } = {},
+    options: Partial<TableWriterOptions> = {},
   ): Promise<TableFile> {
     const { compression = false, expectedEntries = entries.length } = options;
     const file = await this.disk.create(tableName(number));
-    const writer = new TableWriter(file, number, { compression, expectedEntries });
+    const writer = new TableWriter(file, number, { ...options, compression, expectedEntries });
     for (const entry of entries) await writer.add(spanOf(entry));
     const info = await writer.finish();
     await file.close();

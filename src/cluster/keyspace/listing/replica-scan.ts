@@ -1,19 +1,19 @@
 // Lists one result page of the keys that this node stores, in the order of the engine: by slot,
 // then by key. The work for a page is bounded, and does not depend on the size of the slot.
 //
-// The replica applies the filter, so the count is a number of matching keys. In each slot the scan
-// skips the keys that lack the literal prefix of the pattern. A page ends at the end of a slot if
+// The replica applies the filter, so the count is a number of matching keys. The engine returns
+// only the keys that have the literal prefix of the pattern. A page ends at the end of a slot if
 // it can, because the cursor of that position needs no saved state (saved-cursors.ts).
 
 import { ByteReader } from '../../../base/bytes.ts';
 import type { ValueType } from '../../../base/data-types.ts';
 import { Glob, literalPrefix } from '../../../base/glob.ts';
 import { sleep } from '../../../base/host/host.ts';
-import type { Slot } from '../../../base/ids.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { decodeObject, readVersion } from '../../../dynamo/causality/object-format.ts';
 import { hasLiveSibling, type ObjectVersion } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
-import { keyBefore } from '../../../dynamo/local-data/client-keys.ts';
+import { scanClientKeys } from '../../../dynamo/local-data/client-keys.ts';
 import type {
   ScanKeysRequest,
   ScannedKey,
@@ -24,7 +24,7 @@ import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
-import type { Entry, ScanRange } from '../../../parts/storage/engine.ts';
+import type { Entry, ScanPortion, ScanRange } from '../../../parts/storage/engine.ts';
 import { startOfSlot } from './key-positions.ts';
 
 /** Limits of one reply, whatever the count, because it must fit into one inter-node frame. */
@@ -45,6 +45,11 @@ const SEEK_ENTRIES = 64;
 /** Each read of the engine is twice as large as the read before it, within these limits. */
 const READ_ENTRIES = { min: 8, max: 512 };
 const READ_OPTIONS = { bytesMax: 512 * 1024, isPrefixEnough: true, copiesLazily: true };
+/**
+ * The live index makes a scan read slot by slot, which is slow if few keys have the prefix. So a
+ * page with a prefix uses the index only after it has met this many dead keys.
+ */
+const DEAD_KEYS_MAX = 64;
 /** The scan yields to the event loop after this many milliseconds. */
 const STEP_MS = 4;
 
@@ -79,6 +84,7 @@ class ReplicaScan {
   readonly #nowMs: number;
   #lastExamined: Entry | undefined;
   #liveKeys = 0;
+  #deadKeys = 0;
   #liveKeysInSlot = 0;
   #keyBytes = 0;
   /** Whether the page has used up its work, and reads on only to reach the end of a slot. */
@@ -95,34 +101,28 @@ class ReplicaScan {
 
   /** Fills `entries`, and returns where the next page begins. */
   async run(): Promise<KeyPosition | undefined> {
-    const { clock, engine } = this.#context;
+    const { clock } = this.#context;
     const { from, keyspace, toSlot } = this.#request;
     const start = { keyspace, fromSlot: from.slot, toSlot };
-    let range = this.#skipToPrefix(from.after ? { ...start, after: from.after } : start);
+    let range: ScanRange | undefined = from.after ? { ...start, after: from.after } : start;
     let entriesMax = Math.min(this.#firstReadEntries(), READ_ENTRIES.max);
     let work = 0;
     let steppedMs = clock.monotonicMs();
     while (range !== undefined) {
-      if (this.#isLastRead) return { slot: range.fromSlot, after: range.after };
+      if (this.#isLastRead) return this.#positionAt(range);
       this.#isLastRead = work >= this.#count + SKIPPED_ENTRIES_MAX;
-      const { entries, next } = await scanLiveKeys(this.#context, range, {
-        ...READ_OPTIONS,
-        entriesMax,
-      });
+      const { entries, next }: ScanPortion = await this.#read(range, entriesMax);
       for (const entry of entries) {
         const end = this.#findEndBefore(entry);
         if (end !== undefined) return end;
         this.#examine(entry);
       }
       work += SEEK_ENTRIES + entriesMax;
-      range = next && this.#skipToPrefix(next);
+      range = next;
       // After a long skip the next skip is probably near, so a large read would be wasted.
-      const skipsKeys =
-        next && range !== next && engine.countOf(keyspace, next.fromSlot) > SEEK_ENTRIES;
       const skipsPages =
         next?.after?.equals(keyAfterPages(next.fromSlot)) && entries.length <= entriesMax / 4;
-      entriesMax =
-        skipsKeys || skipsPages ? READ_ENTRIES.min : Math.min(2 * entriesMax, READ_ENTRIES.max);
+      entriesMax = skipsPages ? READ_ENTRIES.min : Math.min(2 * entriesMax, READ_ENTRIES.max);
       if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
       await sleep(clock, 0);
       steppedMs = clock.monotonicMs();
@@ -141,15 +141,24 @@ class ReplicaScan {
     return Math.max(keys, this.#count) + READ_ENTRIES.min;
   }
 
-  /** Returns the range from the next key that may have the prefix, or undefined if none is left. */
-  #skipToPrefix(range: ScanRange): ScanRange | undefined {
+  #read(range: ScanRange, entriesMax: number): MaybePromise<ScanPortion> {
+    const context = this.#context;
     const prefix = this.#prefix;
-    const after = keyBefore(prefix);
-    if (after === undefined) return range;
-    if (range.after === undefined || range.after.compare(after) < 0) return { ...range, after };
-    if (range.after.subarray(0, prefix.length).compare(prefix) <= 0) return range;
-    if (range.fromSlot >= range.toSlot) return undefined;
-    return { ...range, fromSlot: (range.fromSlot + 1) as Slot, after };
+    if (prefix.length === 0) return scanLiveKeys(context, range, { ...READ_OPTIONS, entriesMax });
+    const limits = { ...READ_OPTIONS, entriesMax, prefix };
+    if (!context.liveIndex.isUsedFor(range.keyspace) || this.#deadKeys >= DEAD_KEYS_MAX) {
+      return scanLiveKeys(context, range, limits);
+    }
+    const fewEntries = Math.min(entriesMax, 2 * DEAD_KEYS_MAX);
+    return scanClientKeys(context.engine, range, { ...limits, entriesMax: fewEntries });
+  }
+
+  /** Returns the start of the range, or the start of a slot that has the same matches after it. */
+  #positionAt({ fromSlot: slot, toSlot, after }: ScanRange): KeyPosition | undefined {
+    const prefix = this.#prefix;
+    const order = after?.subarray(0, prefix.length).compare(prefix) ?? 0;
+    if (order > 0) return slot < toSlot ? startOfSlot(slot + 1) : undefined;
+    return order < 0 && slot > this.#request.from.slot ? startOfSlot(slot) : { slot, after };
   }
 
   /** Returns the position at which the page ends, if the entry belongs to the next page. */
@@ -171,9 +180,12 @@ class ReplicaScan {
     if (slot !== this.#lastExamined?.slot) this.#liveKeysInSlot = 0;
     this.#lastExamined = entry;
     this.examined += 1;
-    if (this.#glob?.matches(key) === false) return;
+    const isMatch = this.#glob?.matches(key) !== false;
+    if (!isMatch && this.#prefix.length === 0) return;
     const version = readVersion(new ByteReader(value));
     const isAlive = hasLiveSibling(version, this.#nowMs);
+    if (!isAlive) this.#deadKeys += 1;
+    if (!isMatch) return;
     const wanted = this.#request.type;
     const type = wanted !== undefined && isAlive ? typeOfCopy(value, version) : undefined;
     if (type !== undefined && type !== wanted) return;

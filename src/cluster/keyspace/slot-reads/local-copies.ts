@@ -3,12 +3,19 @@
 import { BatchItems } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { CopiesReply, CopyRequest } from '../../../dynamo/protocol/messages/messages.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { KeySpan, type Reader, type ScanRange } from '../../../parts/storage/engine.ts';
+import {
+  KeySpan,
+  type Reader,
+  type ScanPortion,
+  type ScanRange,
+} from '../../../parts/storage/engine.ts';
 
 /** Maximum size of a response, excluding its last object. */
 const RESPONSE_BYTES = 1024 * 1024;
 /** Number of entries read from the engine at a time, which takes a fraction of a millisecond. */
-const SCAN_ENTRIES = 64;
+const SCAN_ENTRIES = 256;
+/** Room for the heads of the last portion's items, and for a last object of a usual size. */
+const SPARE_BYTES = 32 * 1024;
 /**
  * A response ends after this many portions that removed keys have cut short. Otherwise a request
  * would pass over all purged keys of a large slot, and time out.
@@ -33,12 +40,17 @@ export async function listCopies(
     shortPortions < SHORT_PORTIONS_MAX
   ) {
     await budget.turn('backup');
-    const limits = { entriesMax: SCAN_ENTRIES, bytesMax: RESPONSE_BYTES - items.length };
-    const portion = await reader.scan(range, limits);
+    const portion: ScanPortion = await reader.scan(range, {
+      entriesMax: SCAN_ENTRIES,
+      bytesMax: RESPONSE_BYTES - items.length,
+      copiesLazily: true,
+      isSinglePass: true,
+    });
+    if (portion.next !== undefined) items.reserve(RESPONSE_BYTES + SPARE_BYTES);
     for (const entry of portion.entries) {
       const { length } = entry.value;
       const at = items.begin(key.of(entry), length);
-      entry.value.copy(items.buffer, at);
+      items.buffer.set(entry.value, at);
       items.end(at, at + length);
       last = Math.max(last, entry.sequence);
     }

@@ -27,7 +27,7 @@ import type { CopiesReply, CopyPosition } from '../../../dynamo/protocol/message
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import { type CopySource, noResponseError } from './copy-source.ts';
-import { writePart } from './slot-part.ts';
+import { encodedBytesMax, type SlotPart, writePart } from './slot-part.ts';
 import type { SlotSurvey, SlotVerdict } from './slot-survey.ts';
 
 export interface CopiesPortion {
@@ -35,6 +35,10 @@ export interface CopiesPortion {
   readonly parts: Buffer;
   /** Where the next portion begins; undefined if all slots are complete. */
   readonly next: CopyPosition | undefined;
+}
+
+export interface PartsPortion extends Pick<CopiesPortion, 'next'> {
+  readonly parts: readonly SlotPart[];
 }
 
 export interface CopiesRequest {
@@ -62,13 +66,36 @@ export type Copies = Pick<CopiesReply, 'items' | 'next'>;
 
 /** Maximum size of a portion, excluding its last object. */
 export const PORTION_BYTES = 1024 * 1024;
-/** Number of slots whose digests are requested at a time. */
-const SURVEY_SLOTS = 256;
+/** Number of slots that are surveyed and read at a time; see areInSameWindow(). */
+const WINDOW_SLOTS = 256;
 /** Number of keys that are merged concurrently. */
 const MERGE_CONCURRENCY = 64;
 /** Digest value that marks a slot whose replicas differ. */
 const DIFFERING_DIGEST = 2n ** 64n - 1n;
 const NO_COPIES: Copies = { items: Buffer.alloc(0), next: undefined };
+
+/**
+ * Whether one request may read both slots. The windows are fixed, so that the portions of a window
+ * ask for the same last slot, and a replica's scan can continue where it has paused.
+ */
+export function areInSameWindow(one: Slot, other: Slot): boolean {
+  return Math.floor(one / WINDOW_SLOTS) === Math.floor(other / WINDOW_SLOTS);
+}
+
+class PartList {
+  readonly parts: SlotPart[] = [];
+  /** Not less than the length of their encoding. */
+  bytes = 0;
+
+  get isFull(): boolean {
+    return this.bytes >= PORTION_BYTES;
+  }
+
+  add(part: SlotPart): void {
+    this.parts.push(part);
+    this.bytes += encodedBytesMax(part);
+  }
+}
 
 export class QuorumCopies {
   readonly #source: CopySource;
@@ -98,21 +125,29 @@ export class QuorumCopies {
 
   /** Reads one portion of slots. Rejects with NO_ANSWER, or with the error of a replica. */
   async readPortion(request: CopiesRequest): Promise<CopiesPortion> {
+    const { parts, next } = await this.readParts(request);
+    const w = new ByteWriter(parts.reduce((sum, part) => sum + encodedBytesMax(part), 0));
+    for (const part of parts) writePart(w, part);
+    return { parts: w.view(), next };
+  }
+
+  /** Like readPortion(), without encoding the parts. */
+  async readParts(request: CopiesRequest): Promise<PartsPortion> {
     const { slots, from } = request;
-    const w = new ByteWriter();
+    const list = new PartList();
     const wanted = from === undefined ? slots : slots.filter((slot) => slot >= from.slot);
     let next = from !== undefined && from.slot === wanted[0] ? from : startOf(wanted[0]);
     let index = 0;
-    while (next !== undefined && w.length < PORTION_BYTES) {
+    while (next !== undefined && !list.isFull) {
       const first = next.slot;
-      const end = wanted.findIndex((slot) => slot >= first + SURVEY_SLOTS);
+      const end = wanted.findIndex((slot) => slot > first && !areInSameWindow(slot, first));
       const near = wanted.slice(index, end === -1 ? undefined : end);
-      next = await this.#addSlots(w, { ...request, slots: near }, next);
+      next = await this.#addSlots(list, { ...request, slots: near }, next);
       if (next !== undefined) break;
       index += near.length;
       next = startOf(wanted[index]);
     }
-    return { parts: w.view(), next };
+    return { parts: list.parts, next };
   }
 
   /** Reads the object of a single key. Rejects like readPortion(). */
@@ -131,7 +166,7 @@ export class QuorumCopies {
    * continue if the portion filled up first.
    */
   async #addSlots(
-    w: ByteWriter,
+    list: PartList,
     { keyspace, slots, convert, includesPages = false }: CopiesRequest,
     from: CopyPosition,
   ): Promise<CopyPosition | undefined> {
@@ -142,13 +177,13 @@ export class QuorumCopies {
     const survey = await this.#source.survey({ keyspace, fromSlot, toSlot });
     let index = 0;
     let start: CopyPosition | undefined = from;
-    while (start !== undefined && w.length < PORTION_BYTES) {
+    while (start !== undefined && !list.isFull) {
       const end = lastWithSameSource(survey, slots, index);
       const verdict = survey.requireVerdictOn(start.slot);
       const range = { ...verdict, keyspace, includesPages, start, toSlot: slots[end] as Slot };
       const copies = await this.#read(range);
       if (placement.epoch !== epoch) throw migratingError();
-      const stopped = this.#addParts(w, range, convert ? await convert(copies) : copies);
+      const stopped = this.#addParts(list, range, convert ? await convert(copies) : copies);
       if (stopped === undefined) index = end + 1;
       else index = slots.indexOf(stopped.slot);
       start = stopped ?? startOf(slots[index]);
@@ -242,7 +277,7 @@ export class QuorumCopies {
    * Adds a part for each slot that was read. Returns the position at which to continue if the range
    * is not complete.
    */
-  #addParts(w: ByteWriter, range: SourceRange, { items, next }: Copies) {
+  #addParts(list: PartList, range: SourceRange, { items, next }: Copies) {
     const { includesPages, keyspace, start, toSlot } = range;
     const reader = new ItemReader(keyspace, items);
     let hasItem = reader.next();
@@ -254,7 +289,8 @@ export class QuorumCopies {
       let keys = 0;
       let high = 0;
       let low = 0;
-      let lastKey = after;
+      let lastKeyFrom = 0;
+      let lastKeyEnd = 0;
       const kept: Buffer[] = [];
       let keptFrom = from;
       for (; hasItem && reader.key.slot === slot; hasItem = reader.next()) {
@@ -270,12 +306,13 @@ export class QuorumCopies {
           if (itemFrom > keptFrom) kept.push(items.subarray(keptFrom, itemFrom));
           keptFrom = end;
         }
-        lastKey = reader.key.view();
+        lastKeyFrom = reader.key.from;
+        lastKeyEnd = reader.value.from;
       }
       if (isLast || end > from) {
         const digest = { high, low };
         const rest = items.subarray(keptFrom, end);
-        writePart(w, {
+        list.add({
           slot,
           after,
           isLast,
@@ -284,7 +321,9 @@ export class QuorumCopies {
           items: kept.length === 0 ? rest : Buffer.concat([...kept, rest]),
         });
       }
-      if (!isLast) return { slot, after: lastKey };
+      if (!isLast) {
+        return { slot, after: end > from ? items.subarray(lastKeyFrom, lastKeyEnd) : after };
+      }
       after = undefined;
     }
     return undefined;

@@ -43,6 +43,7 @@ export const UNKNOWN_DIGEST = 2n ** 64n - 2n;
 const FLAG_CONTINUES_SLOT = 1;
 const FLAG_ENDS_SLOT = 2;
 const FLAG_CHUNK = 4;
+const HEAD_BYTES_MAX = 32;
 
 export function joinDigest({ high, low }: Digest): bigint {
   return (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0);
@@ -63,6 +64,11 @@ export function writePart(w: ByteWriter, part: SlotPart): void {
   w.u32(part.digest.low >>> 0);
   w.u32(part.items.length);
   w.raw(part.items);
+}
+
+/** Returns a length that the encoding of the part does not exceed. */
+export function encodedBytesMax({ after, items }: SlotPart): number {
+  return HEAD_BYTES_MAX + (after?.length ?? 0) + items.length;
 }
 
 /** Decodes a part whose buffers are views of the input. Throws BAD_BYTES. */

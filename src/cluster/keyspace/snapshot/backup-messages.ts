@@ -22,7 +22,7 @@ import {
   CHANGE_POSITION,
   type ChangePosition,
 } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
-import { readPart, type SlotPart, writePart } from '../slot-reads/slot-part.ts';
+import { encodedBytesMax, readPart, type SlotPart, writePart } from '../slot-reads/slot-part.ts';
 
 /** The copies from which a backup has the state of a slot. */
 export interface SlotSource {
@@ -78,6 +78,9 @@ export const NO_CURSOR: BackupCursor = { positions: [], sources: [] };
 export function nameSource({ members, isMerged }: SlotSource): string {
   return `${members.join()} ${isMerged}`;
 }
+
+/** Room for the next position of a portion. */
+const SPARE_BYTES = 1024;
 
 const FLAG = enumCodec<boolean>([false, true], 'flag');
 const SOURCE = record<SlotSource>({ members: list(VARINT), isMerged: FLAG });
@@ -145,12 +148,14 @@ export const BACKUP_PORTION = defineBody(
       record<{ slot: Slot; after: Buffer | undefined }>({ slot: SLOT, after: optional(BYTES) }),
     ),
   }),
+  ({ parts }) => parts.reduce((sum, { part }) => sum + encodedBytesMax(part), SPARE_BYTES),
 );
 
-function defineBody<Body>(codec: Codec<Body>) {
+/** An estimate of the size saves the copies of a buffer that grows. */
+function defineBody<Body>(codec: Codec<Body>, estimateBytes?: (body: Body) => number) {
   return {
     encode(body: Body): Buffer {
-      const w = new ByteWriter();
+      const w = new ByteWriter(estimateBytes?.(body));
       codec.write(w, body);
       return w.view();
     },

@@ -3,10 +3,10 @@
 // otherwise. The pages of collections are objects like any other, so a changed element costs only
 // its page.
 
-import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import type { SlotSet } from '../../../base/slot-set.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
@@ -16,9 +16,9 @@ import type {
 } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
 import { noResponseError } from '../slot-reads/copy-source.ts';
 import { isCovered, type KeyReports, mergeChanges } from '../slot-reads/merged-changes.ts';
-import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
+import { areInSameWindow, type QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { decodeItems, encodeItems, REMOVED, type SlotItem } from '../slot-reads/slot-items.ts';
-import { readPart, splitDigest, UNKNOWN_DIGEST } from '../slot-reads/slot-part.ts';
+import { splitDigest, UNKNOWN_DIGEST } from '../slot-reads/slot-part.ts';
 import type { SlotSurvey, SlotVerdict } from '../slot-reads/slot-survey.ts';
 import type {
   BackupPart,
@@ -34,7 +34,7 @@ import type { SnapshotSource } from './snapshot-source.ts';
 const PORTION_BYTES = 1024 * 1024;
 /** Limits the duration of a request whose ranges are short, or have few changes. */
 const RANGES_PER_PORTION = 64;
-/** Number of slots that one request to a member covers at most. */
+/** Number of slots whose changes one request to a member lists at most. */
 const SLOTS_PER_RANGE = 256;
 const CONCURRENT_MERGES = 8;
 
@@ -93,7 +93,7 @@ class PortionReader {
   readonly #snapshot: SnapshotSlots;
   readonly #survey: SlotSurvey;
   readonly #request: BackupPortionRequest;
-  readonly #slots: readonly Slot[];
+  readonly #slots: SlotSet;
   /** The positions of the base, without those that their members have rejected. */
   readonly #positions: Map<MemberIndex, ChangePosition>;
   readonly #parts: BackupPart[] = [];
@@ -103,14 +103,15 @@ class PortionReader {
     this.#snapshot = snapshot;
     this.#survey = survey;
     this.#request = request;
-    this.#slots = [...request.slots];
+    this.#slots = request.slots;
     this.#positions = new Map(request.base.positions.map((each) => [each.member, each.position]));
   }
 
   async read(): Promise<BackupPortion> {
     const parts = this.#parts;
-    for (let index = 0, ranges = 0; index < this.#slots.length; ) {
-      const range = this.#planRange(index);
+    let first = this.#slots.findFrom(0 as Slot);
+    for (let ranges = 0; first !== undefined; ) {
+      const range = this.#planRange(first, ranges === 0 ? this.#request.resume : undefined);
       if (this.#bytes >= PORTION_BYTES || ranges === RANGES_PER_PORTION)
         return { parts, next: range.from };
       const next = await (range.members.length > 0
@@ -118,19 +119,24 @@ class PortionReader {
         : this.#addWhole(range));
       if (next === 'rejected') continue;
       if (next !== undefined) return { parts, next };
-      index += range.slots.length;
+      first = this.#slotAfter(range.slots.at(-1) as Slot);
       ranges += 1;
     }
     return { parts, next: undefined };
   }
 
-  #planRange(index: number): Range {
-    const first = this.#slots[index] as Slot;
-    const resume = index === 0 ? this.#request.resume : undefined;
+  #slotAfter(slot: Slot): Slot | undefined {
+    return this.#slots.findFrom((slot + 1) as Slot);
+  }
+
+  #planRange(first: Slot, resume: BackupPortionRequest['resume']): Range {
     const members = resume?.isDelta === false ? [] : this.#chooseMembers(first);
     const after = resume?.isDelta && members.length === 0 ? undefined : resume?.after;
     const slots = [first];
-    for (const slot of this.#slots.slice(index + 1, index + SLOTS_PER_RANGE)) {
+    for (let slot = this.#slotAfter(first); slot !== undefined; slot = this.#slotAfter(slot)) {
+      const fits =
+        members.length > 0 ? slots.length < SLOTS_PER_RANGE : areInSameWindow(slot, first);
+      if (!fits) break;
       if (this.#chooseMembers(slot).join() !== members.join()) break;
       slots.push(slot);
     }
@@ -152,13 +158,13 @@ class PortionReader {
    */
   async #addWhole({ slots, from }: Range): Promise<CopyPosition | undefined> {
     const { copies, keyspace } = this.#snapshot;
-    const { next, parts } = await copies.readPortion({
+    const { next, parts } = await copies.readParts({
       keyspace,
       slots,
       from,
       includesPages: true,
     });
-    for (const r = new ByteReader(parts); r.left > 0; ) this.#add(readPart(r), false);
+    for (const part of parts) this.#add(part, false);
     return next;
   }
 

@@ -56,8 +56,9 @@ export async function listChangedKeys(
     const { entries, next } = await scanClientKeys(engine, range, {
       ...limits,
       changedSince: since,
+      prefix,
     });
-    return { keys: entries.filter(isWanted), next };
+    return { keys: entries, next };
   };
   const wanted = unapplied.filter(isWanted);
   return await collect(context, request, count, async (range, limits) => {

@@ -70,6 +70,11 @@ export class BatchItems {
     return this.#buffer.subarray(0, this.#length);
   }
 
+  /** Makes room for items of this total size, which saves the copies of growing in steps. */
+  reserve(bytes: number): void {
+    if (bytes > this.#buffer.length) this.#grow(bytes);
+  }
+
   /**
    * Writes the key of the next item. Returns the offset in `buffer` at which the caller may write
    * up to `bytesMax` bytes. The item is not added until end() is called.

@@ -1,9 +1,10 @@
-import { equal, rejects } from 'node:assert/strict';
+import { equal, ok, rejects } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import {
   TransferScenario,
   WHOLE_KEYSPACE,
 } from '../../../../test/support/replication/transfer-scenario.ts';
+import { decodeFooter, FOOTER_BYTES } from '../../../parts/storage/sstable/sstable-format.ts';
 import { TABLES_PER_RECEIVER, TableSender } from './table-sender.ts';
 
 /** Returns a sender that has three tables for each of the nodes 3 and 4, and room for two more. */
@@ -34,6 +35,29 @@ async function openBusySender() {
   }
   return { declareDown, orderTable, readTable, respond, world };
 }
+
+test('a table has a prefix index only if the whole cluster can read it', async (t) => {
+  const scenario = await TransferScenario.open();
+  const { receiver, sender, world } = scenario;
+  await scenario.putMany(sender, 'key', 100, { bytes: 100 });
+  await scenario.flush(sender);
+  const tables = new TableSender(sender.context);
+  const { order } = receiver.engine.transfers.receive(WHOLE_KEYSPACE);
+  for (const [id, recorded] of [6, 7].entries()) {
+    t.mock.method(sender.context.view, 'hasRelease', (release: number) => release <= recorded);
+    const request = { id, range: WHOLE_KEYSPACE, order, watermarks: [] };
+    const files = await world.settle(tables.respond({ kind: 'transfer-write', ...request }, 3));
+    ok(files.kind === 'transfer-written');
+    const end = {
+      file: 'table',
+      offset: files.table - FOOTER_BYTES,
+      length: FOOTER_BYTES,
+    } as const;
+    const read = await world.settle(tables.respond({ kind: 'transfer-read', id, ...end }, 3));
+    ok(read.kind === 'transfer-bytes');
+    equal(decodeFooter(read.bytes, order.number, files.table).format, recorded);
+  }
+});
 
 test('a receiver that is down loses its tables to a receiver that waits', async (t) => {
   const { declareDown, orderTable, readTable } = await openBusySender();

@@ -45,6 +45,8 @@ import { SuffixBlocks, type SuffixPut } from './suffix-blocks.ts';
 const SHARED_COPY_BYTES_MIN = 256 * 1024;
 /** The keys of a slot that estimateBytesIn() looks at. All slots then take a few milliseconds. */
 const MEASURED_KEYS_MAX = 8;
+/** A portion of a scan by prefix ends after the slot in which it has searched this many keys. */
+const SEARCHED_KEYS_MAX = 2048;
 
 export class Memtable {
   readonly #seed: number;
@@ -242,12 +244,19 @@ export class Memtable {
   /** Returns one portion of entries, including removed keys. */
   scan(range: ScanRange, limits: ScanLimits): MemtablePortion {
     const { keyspace, fromSlot, toSlot, after } = range;
-    const { changedSince = -1 } = limits;
+    const { changedSince = -1, prefix } = limits;
     const entries: TableEntry[] = [];
     let bytes = 0;
+    let searchedKeys = 0;
     for (let slot = fromSlot; slot <= toSlot; slot++) {
       if (this.#lists.headOf(keyspace, slot) === 0) continue;
-      const keys = this.#orders.keysOf(keyspace, slot);
+      if (prefix !== undefined && searchedKeys >= SEARCHED_KEYS_MAX) {
+        return { entries, next: { keyspace, fromSlot: slot, toSlot }, hasSearchedLong: true };
+      }
+      searchedKeys += this.#lists.countOf(keyspace, slot);
+      const keys = prefix
+        ? this.#orders.keysWithPrefix(keyspace, slot, prefix)
+        : this.#orders.keysOf(keyspace, slot);
       const isFirst = slot === fromSlot && after !== undefined;
       const first = isFirst ? this.#orders.indexAfter(keys, after) : 0;
       for (let index = first; index < keys.length; index++) {
@@ -420,10 +429,12 @@ export class MemtableMemory {
 
 export interface MemtablePortion {
   /**
-   * The entries in key order; at least one unless the range is empty. Removed keys are included
-   * because they hide older entries in tables.
+   * The entries in key order; at least one unless the range is empty or `hasSearchedLong` is set.
+   * Removed keys are included because they hide older entries in tables.
    */
   readonly entries: readonly TableEntry[];
   /** The range of the next portion; undefined if the scan is complete. */
   readonly next: ScanRange | undefined;
+  /** Whether the search for a prefix has ended the portion. `next` then begins a slot. */
+  readonly hasSearchedLong?: true;
 }

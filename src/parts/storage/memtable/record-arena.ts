@@ -365,6 +365,18 @@ export class RecordArena {
     return this.#bytes.compare(key, 0, key.length, at, at + this.keyLengthAt(address));
   }
 
+  /** Like compareKeyAt(), but returns 0 for every key that begins with the prefix. */
+  compareWithPrefix(address: number, prefix: Buffer): number {
+    const bytes = this.#bytes;
+    const at = address * 4 + 4;
+    const common = Math.min(prefix.length, this.keyLengthAt(address));
+    for (let offset = 0; offset < common; offset++) {
+      const difference = (bytes[at + offset] as number) - (prefix[offset] as number);
+      if (difference !== 0) return difference;
+    }
+    return common - prefix.length;
+  }
+
   /**
    * Returns the length of the common prefix of two keys, at most `lengthMax`. The first `from`
    * bytes must already be known to be equal.

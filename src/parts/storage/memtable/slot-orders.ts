@@ -15,6 +15,9 @@ const CACHED_KEYS_MIN = 128;
 /** If more than one key in 16 is new, sorting all of them is faster than merging. */
 const MERGE_FACTOR_MIN = 16;
 
+const matches = new Int32Array(CACHED_KEYS_MIN);
+const NO_MATCHES = new Int32Array(0);
+
 export class SlotOrders {
   readonly #arena: RecordArena;
   readonly #lists: SlotLists;
@@ -46,16 +49,28 @@ export class SlotOrders {
     return keys;
   }
 
+  /** Like keysOf(), for the keys that begin with the prefix. A small slot sorts only these keys. */
+  keysWithPrefix(keyspace: number, slot: number, prefix: Buffer): Int32Array {
+    const arena = this.#arena;
+    if (this.#lists.countOf(keyspace, slot) >= CACHED_KEYS_MIN) {
+      const keys = this.keysOf(keyspace, slot);
+      const from = countLeading(keys, (key) => arena.compareWithPrefix(key, prefix) < 0);
+      const to = countLeading(keys, (key) => arena.compareWithPrefix(key, prefix) <= 0);
+      return keys.subarray(from, to);
+    }
+    let count = 0;
+    for (let key = this.#lists.headOf(keyspace, slot); key !== 0; key = arena.previousOf(key)) {
+      if (arena.compareWithPrefix(key, prefix) === 0) matches[count++] = key;
+    }
+    if (count === 0) return NO_MATCHES;
+    const keys = matches.slice(0, count);
+    sortKeys(arena, keys, prefix.length);
+    return keys;
+  }
+
   /** Returns the index of the first key in `keys` that is greater than `after`. */
   indexAfter(keys: Int32Array, after: Buffer, from = 0): number {
-    let low = from;
-    let high = keys.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#arena.compareKeyAt(keys[middle] as number, after) <= 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return countLeading(keys, (key) => this.#arena.compareKeyAt(key, after) <= 0, from);
   }
 
   #sortNewest(keyspace: number, slot: number, count: number): Int32Array {
@@ -76,6 +91,18 @@ export class SlotOrders {
     all.set(many.subarray(from), from + few.length);
     return all;
   }
+}
+
+/** Counts the keys at the start for which `holds` is true. It is true for the first `from` keys. */
+function countLeading(keys: Int32Array, holds: (key: number) => boolean, from = 0): number {
+  let low = from;
+  let high = keys.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (holds(keys[middle] as number)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 const KEYSPACES = 256;

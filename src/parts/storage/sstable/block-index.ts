@@ -160,10 +160,10 @@ export class BlockIndex {
     return { offset: this.offset(piece), length: this.length(piece) };
   }
 
-  /** Points `span` at the separator of `piece`, which must not be the first piece. */
+  /** Points `span` at the separator of `piece`. */
   pointAtSeparator(piece: number, span: ByteSpan): void {
     const endAt = this.#recordsAt + piece * RECORD_BYTES + END_AT;
-    const start = u32At(this.#bytes, endAt - RECORD_BYTES);
+    const start = piece === 0 ? 0 : u32At(this.#bytes, endAt - RECORD_BYTES);
     const from = this.#recordsAt + this.count * RECORD_BYTES + start;
     span.pointAt(this.#bytes, from, u32At(this.#bytes, endAt) - start);
   }

@@ -1,7 +1,8 @@
 // The on-disk format of an SSTable. A table is one immutable file sorted by key, for example
 // table-0000000001.kvtable.
 //
-//   table       (block | index)* · filter* · directory · directory of copies? · properties · footer
+//   table       (block | index | block of the prefix index)* · directory of the prefix index ·
+//               filter* · directory · directory of copies? · properties · footer
 //   piece       flag u8 · payload · crc32 u32      Everything but the footer is a piece (piece.ts).
 //
 //   block       number of restarts u16 · length of the keys u32 · restart* · keyed* · record*
@@ -19,14 +20,16 @@
 //               first key bytes · last key bytes · bytes of keys and values varint ·
 //               uses of value files (values/value-pointer.ts) · sample bytes (table-sample.ts) ·
 //               marks u8 · first expiry varint, 0 for none · number of filters varint ·
-//               length of the directory of copies varint, 0 for none
-//   footer      length of blocks and indexes u64 · filters u32 · directories u32 · properties u32 ·
+//               length of the directory of copies varint, 0 for none ·
+//               length of the directory of the prefix index varint           (prefix-index.ts)
+//   footer      length before the filters u64 · filters u32 · directories u32 · properties u32 ·
 //               table number u32 · format u32 · crc32 u32 · magic u32                  36 bytes
 //
 // A scan for marked entries (ScanLimits.marks) reads only the blocks whose record has the mark. If
 // such entries are a small part of a block, its record has no marks. The entries are then repeated
 // in the blocks that the directory of copies leads to.
 //
+// Format 6 lacks the prefix index and its length in the properties.
 // earlier-table.ts describes the formats before 6. Every later format must keep the length of the
 // footer and the meaning of its last 16 bytes, so that a damaged format number is not mistaken for
 // a newer format. The checksum of the footer covers the 28 bytes before it.
@@ -42,8 +45,13 @@ import { NEVER, type TableFile, tableName } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 import { decodeSample } from './table-sample.ts';
 
-export const TABLE_FORMAT = 6;
-const EARLIER_FORMATS = [3, 4, 5];
+export const TABLE_FORMAT = 7;
+/** The format that release 0.6.0 reads and writes. */
+export const FORMAT_WITHOUT_PREFIX_INDEX = 6;
+export type WritableFormat = typeof TABLE_FORMAT | typeof FORMAT_WITHOUT_PREFIX_INDEX;
+/** The format of a node's new tables, and of the manifest that lists them. */
+export const WRITTEN_FORMAT: WritableFormat = TABLE_FORMAT;
+const EARLIER_FORMATS = [3, 4, 5, FORMAT_WITHOUT_PREFIX_INDEX];
 export const FOOTER_BYTES = 36;
 /** The magic number: "KVTB" in ASCII. */
 const MAGIC = 0x4b565442;
@@ -73,14 +81,14 @@ export function tableCorruption(number: number, offset: number, what: string): E
   return corruptionAt(tableName(number), offset, what);
 }
 
-export function encodeFooter(layout: Layout, number: number): Buffer {
+export function encodeFooter(layout: Layout, number: number, format = TABLE_FORMAT): Buffer {
   const footer = Buffer.alloc(FOOTER_BYTES);
   footer.writeUIntBE(layout.blocksBytes, 2, 6);
   footer.writeUInt32BE(layout.filterBytes, 8);
   footer.writeUInt32BE(layout.indexBytes, 12);
   footer.writeUInt32BE(layout.propertiesBytes, 16);
   footer.writeUInt32BE(number, 20);
-  footer.writeUInt32BE(TABLE_FORMAT, 24);
+  footer.writeUInt32BE(format, 24);
   footer.writeUInt32BE(crc32(footer.subarray(0, 28)), 28);
   footer.writeUInt32BE(MAGIC, 32);
   return footer;
@@ -125,10 +133,12 @@ export interface TableProperties extends Omit<TableFile, 'number' | 'bytes'> {
   readonly rawBytes: number;
   /** The encoded sample; undefined in a table of format 3. */
   readonly sample: Buffer | undefined;
-  /** Number of partitions of the filter; 0 in a table of an earlier format. */
+  /** Number of partitions of the filter; 0 in a table of a format before 6. */
   readonly filters: number;
   /** Length of the directory of copies; 0 if there is none. */
   readonly copiesBytes: number;
+  /** Length of the directory of the prefix index; 0 in a table of a format before 7. */
+  readonly prefixIndexBytes: number;
 }
 
 export function encodeProperties(properties: TableProperties): Buffer {
@@ -146,6 +156,7 @@ export function encodeProperties(properties: TableProperties): Buffer {
   writeFacts(writer, properties);
   writer.varint(properties.filters);
   writer.varint(properties.copiesBytes);
+  if (properties.prefixIndexBytes > 0) writer.varint(properties.prefixIndexBytes);
   return writer.view();
 }
 
@@ -175,9 +186,10 @@ export function decodeProperties(payload: Buffer, format = TABLE_FORMAT): TableP
     rawBytes: reader.varint(),
     values: decodeUses(reader),
     sample: reader.left === 0 ? undefined : reader.bytes(),
-    ...(format === TABLE_FORMAT
+    ...(format >= FORMAT_WITHOUT_PREFIX_INDEX
       ? { ...readFacts(reader), filters: reader.varint(), copiesBytes: reader.varint() }
       : { filters: 0, copiesBytes: 0 }),
+    prefixIndexBytes: format === TABLE_FORMAT && reader.left > 0 ? reader.varint() : 0,
   };
   reader.end();
   if (properties.sample !== undefined) decodeSample(properties.sample);

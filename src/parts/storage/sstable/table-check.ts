@@ -5,6 +5,7 @@ import { POINTER } from '../table-entry.ts';
 import { areSameUses, decodePointer, UseCounter } from '../values/value-pointer.ts';
 import { entriesOf } from './block.ts';
 import { BlockIndex, type Extent } from './block-index.ts';
+import { listIndexBlocks } from './prefix-index.ts';
 import { tableCorruption } from './sstable-format.ts';
 import {
   BLOCK,
@@ -27,7 +28,7 @@ export async function checkPieces(
   onRead: OnRead,
   onEntry?: (entry: TableEntry) => void,
 ): Promise<void> {
-  const { copies, directory, filterBytes, filters, filtersOffset } = pieces.outline;
+  const { copies, directory, filterBytes, filters, filtersOffset, prefixIndex } = pieces.outline;
   const check = new PieceCheck(pieces, onRead);
   const uses = new UseCounter();
   let entries = 0;
@@ -39,6 +40,7 @@ export async function checkPieces(
     }
   });
   if (copies !== undefined) await check.eachBlock(copies, entriesOf);
+  if (prefixIndex !== undefined) await check.prefixIndex(prefixIndex);
   const partitions = Array.from({ length: filters }, (_, partition) => {
     return { offset: filtersOffset + partition * filterBytes, length: filterBytes };
   });
@@ -65,6 +67,14 @@ class PieceCheck {
     for (const index of await this.#listedIn(DIRECTORY, directory)) {
       await this.each(BLOCK, await this.#listedIn(INDEX, index), decode);
     }
+  }
+
+  async prefixIndex(directory: Extent): Promise<void> {
+    let blocks: readonly Extent[] = [];
+    await this.each(BLOCK, [directory], (payload) => {
+      blocks = listIndexBlocks(payload, directory.offset);
+    });
+    await this.each(BLOCK, blocks, () => undefined);
   }
 
   /** Reads the pieces, and adjacent pieces together. */

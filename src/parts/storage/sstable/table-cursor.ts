@@ -1,13 +1,15 @@
-// Iterates over the entries of one table in key order, for scans and compactions. It returns a
-// block of entries at a time, so that the caller does not wait for each entry. Consecutive blocks
-// are read together. A scan may end soon, so each of its reads is twice as large as the one before;
-// a compaction reads everything, so it starts with the largest reads.
+// Iterates over the entries of one table in key order, for scans. It returns a block of entries at
+// a time, so that the caller does not wait for each entry. Consecutive blocks are read together. A
+// scan may end soon, so each of its reads is twice as large as the one before; a single pass reads
+// everything, so it starts with the largest reads.
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { TableEntry, TableKey } from '../table-entry.ts';
 import { entriesOf } from './block.ts';
 import { BlockIndex } from './block-index.ts';
+import { narrowRanges } from './prefix-index.ts';
+import { hasPrefix, type PrefixRanges, progressAt } from './prefix-ranges.ts';
 import { BLOCK, DIRECTORY, INDEX, type Stretch, type TablePieces } from './table-pieces.ts';
 
 /** A source of entry blocks in ascending key order. nextBlock() returns undefined at the end. */
@@ -26,6 +28,15 @@ export interface CursorOptions {
   readonly changedSince?: number | undefined;
   /** Whether to iterate over the copies of marked entries, instead of the entries themselves. */
   readonly readsCopies?: boolean;
+  /**
+   * Limits the entries to these ranges, and skips the other blocks. The cursor then also returns
+   * reports of its progress.
+   */
+  readonly ranges?: PrefixRanges | undefined;
+  /** Whether to do without the prefix index, which may be the damaged part of a table. */
+  readonly ignoresPrefixIndex?: boolean;
+  /** Limits the size of a read, unless that would leave only a few blocks. */
+  readonly readBytesMax?: number;
 }
 
 /** Both ends are inclusive. If `to` is undefined, the range has no end. */
@@ -37,7 +48,10 @@ interface KeyRange {
 const READ_BYTES_MIN = 16 * 1024;
 /** The blocks of an index usually take two reads of this size. */
 const READ_BYTES_MAX = 320 * 1024;
+const BLOCKS_PER_PROGRESS = 8;
 const cached = new ByteSpan();
+const lowest = new ByteSpan();
+const highest = new ByteSpan();
 
 /** The position in a copy of an index, among the pieces that may have keys of a range. */
 class IndexWalk {
@@ -46,20 +60,33 @@ class IndexWalk {
   readonly last: number;
   at: number;
   readonly #options: CursorOptions;
+  /** The separator that follows the last piece; undefined at the end of the table. */
+  readonly #end: ByteSpan | undefined;
 
-  constructor(payload: Buffer, { from, to }: KeyRange, options: CursorOptions) {
+  constructor(payload: Buffer, { from, to }: KeyRange, options: CursorOptions, end?: ByteSpan) {
     this.index = new BlockIndex().pointAt(payload);
     this.first = this.index.find(from);
     this.last = to === undefined ? this.index.count - 1 : this.index.find(to);
     this.at = this.first;
     this.#options = options;
+    this.#end = end;
+  }
+
+  /** Returns the separator that follows a piece, for which it may use `span`. */
+  separatorAfter(piece: number, span: ByteSpan): ByteSpan | undefined {
+    if (piece + 1 === this.index.count) return this.#end;
+    this.index.pointAtSeparator(piece + 1, span);
+    return span;
   }
 
   isWanted(piece: number): boolean {
-    const { changedSince, marks } = this.#options;
+    const { changedSince, marks, ranges } = this.#options;
     if (changedSince !== undefined && !this.index.hasChangedSince(piece, changedSince))
       return false;
-    return marks === undefined || (this.index.marks(piece) & marks) !== 0;
+    if (marks !== undefined && (this.index.marks(piece) & marks) === 0) return false;
+    if (ranges === undefined) return true;
+    this.index.pointAtSeparator(piece, lowest);
+    return ranges.overlaps(lowest, this.separatorAfter(piece, highest));
   }
 
   /** Skips unwanted pieces. Returns whether a piece is left. */
@@ -72,19 +99,23 @@ class IndexWalk {
 export class TableCursor implements EntryBlocks {
   readonly #open: () => MaybePromise<TablePieces>;
   readonly #range: KeyRange;
-  readonly #options: CursorOptions;
+  #options: CursorOptions;
   #pieces: TablePieces | undefined;
   #indexes: IndexWalk | undefined;
   #blocks: IndexWalk | undefined;
   /** The bytes of the blocks of `#blocks` up to `last`. */
   #ahead: { readonly stretch: Stretch; readonly last: number } | undefined;
   #readBytes: number;
+  readonly #readBytesMax: number;
+  #blocksSinceProgress = 0;
 
   constructor(open: () => MaybePromise<TablePieces>, range: KeyRange, options: CursorOptions) {
     this.#open = open;
     this.#range = range;
     this.#options = options;
-    this.#readBytes = options.fillCache === false ? READ_BYTES_MAX : READ_BYTES_MIN;
+    const { fillCache = true, readBytesMax = READ_BYTES_MAX } = options;
+    this.#readBytesMax = Math.max(READ_BYTES_MIN, Math.min(READ_BYTES_MAX, readBytesMax));
+    this.#readBytes = fillCache ? READ_BYTES_MIN : this.#readBytesMax;
   }
 
   /**
@@ -96,7 +127,9 @@ export class TableCursor implements EntryBlocks {
     for (;;) {
       const blocks = this.#blocks;
       const hasBlock = blocks?.seek() === true;
-      const entries = hasBlock ? this.#takeFromMemory(blocks) : undefined;
+      const entries = hasBlock
+        ? (this.#reportProgress(blocks) ?? this.#takeFromMemory(blocks))
+        : undefined;
       if (entries === undefined) {
         const goesOn = hasBlock ? this.#readAhead(blocks) : this.#readNextIndex();
         if (goesOn instanceof Promise) return goesOn.then(() => this.nextBlock());
@@ -110,13 +143,9 @@ export class TableCursor implements EntryBlocks {
     const pieces = this.#pieces;
     const indexes = this.#indexes;
     const { readsCopies } = this.#options;
-    if (pieces === undefined) {
-      return thenOrNow(this.#open(), (opened) => {
-        this.#pieces = opened;
-        return true;
-      });
-    }
+    if (pieces === undefined) return thenOrNow(this.#open(), (opened) => this.#begin(opened));
     if (indexes === undefined) {
+      if (this.#options.ranges?.slots.size === 0) return false;
       const directory = readsCopies ? pieces.outline.copies : pieces.outline.directory;
       if (directory === undefined) return false;
       return thenOrNow(pieces.copyOf(DIRECTORY, directory), (payload) => {
@@ -126,21 +155,44 @@ export class TableCursor implements EntryBlocks {
     }
     if (!indexes.seek()) return false;
     return thenOrNow(pieces.copyOf(INDEX, indexes.index.extent(indexes.at)), (payload) => {
-      this.#blocks = new IndexWalk(payload, this.#range, this.#options);
+      const end = indexes.separatorAfter(indexes.at, new ByteSpan());
+      this.#blocks = new IndexWalk(payload, this.#range, this.#options, end);
       this.#ahead = undefined;
       indexes.at += 1;
       return true;
     });
   }
 
+  #begin(pieces: TablePieces): MaybePromise<true> {
+    const { ignoresPrefixIndex, ranges } = this.#options;
+    const narrowing = ranges && !ignoresPrefixIndex ? narrowRanges(pieces, ranges) : ranges;
+    return thenOrNow(narrowing, (narrowed) => {
+      if (narrowed !== ranges) this.#options = { ...this.#options, ranges: narrowed };
+      this.#pieces = pieces;
+      return true;
+    });
+  }
+
+  /** Returns a report if one is due before the next block. */
+  #reportProgress({ at, index }: IndexWalk): TableEntry[] | undefined {
+    const { ranges } = this.#options;
+    if (ranges === undefined || this.#blocksSinceProgress < BLOCKS_PER_PROGRESS) return undefined;
+    index.pointAtSeparator(at, lowest);
+    const separator = lowest.view();
+    if (hasPrefix(separator, ranges.prefix)) return undefined;
+    this.#blocksSinceProgress = 0;
+    return [progressAt(separator)];
+  }
+
   /** Returns the entries of the next block, or undefined if it must be read. */
   #takeFromMemory(blocks: IndexWalk): TableEntry[] | undefined {
     const pieces = this.#pieces as TablePieces;
     const extent = blocks.index.extent(blocks.at);
+    const { fillCache = true, ranges } = this.#options;
+    const stretch = blocks.at <= (this.#ahead?.last ?? -1) ? this.#ahead?.stretch : undefined;
     let payload: Buffer;
-    if (this.#ahead !== undefined && blocks.at <= this.#ahead.last) {
-      payload = pieces.pieceOf(this.#ahead.stretch, BLOCK, extent);
-      if (this.#options.fillCache !== false) pieces.addToCache(BLOCK, extent.offset, payload);
+    if (stretch !== undefined) {
+      payload = pieces.pieceOf(stretch, BLOCK, extent);
     } else if (pieces.peek(extent.offset, cached)) {
       // Entries are views of their block, and the cache reuses its memory.
       payload = Buffer.from(cached.view());
@@ -149,8 +201,13 @@ export class TableCursor implements EntryBlocks {
       lowest: blocks.at === blocks.first ? this.#range.from : undefined,
       highest: blocks.at === blocks.last ? this.#range.to : undefined,
     };
-    const entries = pieces.decoding(extent.offset, () => entriesOf(payload, bounds));
+    const all = pieces.decoding(extent.offset, () => entriesOf(payload, bounds));
+    const entries = ranges ? all.filter(({ key }) => hasPrefix(key, ranges.prefix)) : all;
+    // A block without a key of the prefix would only displace a useful block.
+    const isWorthCaching = fillCache && (ranges === undefined || entries.length > 0);
+    if (stretch !== undefined && isWorthCaching) pieces.addToCache(BLOCK, extent.offset, payload);
     blocks.at += 1;
+    this.#blocksSinceProgress += 1;
     return entries;
   }
 
@@ -169,7 +226,7 @@ export class TableCursor implements EntryBlocks {
     }
     return thenOrNow(pieces.readStretch({ offset, length: endOf(last) - offset }), (stretch) => {
       this.#ahead = { stretch, last };
-      this.#readBytes = Math.min(READ_BYTES_MAX, 2 * this.#readBytes);
+      this.#readBytes = Math.min(this.#readBytesMax, 2 * this.#readBytes);
       return true;
     });
   }

@@ -14,6 +14,7 @@ import {
   decodeOrThrowCorruption,
   decodeProperties,
   FOOTER_BYTES,
+  FORMAT_WITHOUT_PREFIX_INDEX,
   type Layout,
   payloadOf,
   TABLE_FORMAT,
@@ -28,6 +29,8 @@ export interface TableOutline {
   readonly filters: number;
   readonly directory: Extent;
   readonly copies: Extent | undefined;
+  /** The directory of the prefix index, which tables before format 7 lack. */
+  readonly prefixIndex: Extent | undefined;
   readonly properties: Extent;
   /**
    * The converted pieces of a table of an earlier format. Element i has the offset `fileBytes` + i
@@ -49,18 +52,21 @@ export async function readTableEnd(file: DiskFile, number: number): Promise<Tabl
   const { blocksBytes, filterBytes, format, indexBytes, propertiesBytes } = layout;
   const indexOffset = blocksBytes + filterBytes;
   const properties = { offset: indexOffset + indexBytes, length: propertiesBytes };
-  const { rawBytes, sample, filters, copiesBytes, ...about } = await readPiece(
+  const { rawBytes, sample, filters, copiesBytes, prefixIndexBytes, ...about } = await readPiece(
     { file, number, extent: properties },
     (payload) => decodeProperties(payload, format),
   );
   const info = { number, bytes: fileBytes, ...about };
-  if (format !== TABLE_FORMAT) {
+  if (format < FORMAT_WITHOUT_PREFIX_INDEX) {
     return { info, outline: await convert(file, number, layout, properties) };
   }
-  if (filterBytes % filters !== 0 || copiesBytes >= indexBytes) {
+  const hasPrefixIndex = prefixIndexBytes > 0 && prefixIndexBytes < blocksBytes;
+  const matchesFormat = hasPrefixIndex === (format === TABLE_FORMAT);
+  if (filterBytes % filters !== 0 || copiesBytes >= indexBytes || !matchesFormat) {
     throw tableCorruption(number, properties.offset, 'the properties do not match the footer');
   }
   const copies = { offset: properties.offset - copiesBytes, length: copiesBytes };
+  const prefixIndex = { offset: blocksBytes - prefixIndexBytes, length: prefixIndexBytes };
   const outline = {
     fileBytes,
     filtersOffset: blocksBytes,
@@ -68,6 +74,7 @@ export async function readTableEnd(file: DiskFile, number: number): Promise<Tabl
     filters,
     directory: { offset: indexOffset, length: indexBytes - copiesBytes },
     copies: copiesBytes === 0 ? undefined : copies,
+    prefixIndex: hasPrefixIndex ? prefixIndex : undefined,
     properties,
     converted: undefined,
   };
@@ -126,6 +133,7 @@ async function convert(
     filters,
     directory,
     copies: undefined,
+    prefixIndex: undefined,
     properties,
     converted,
   };

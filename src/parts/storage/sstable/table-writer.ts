@@ -25,7 +25,15 @@ import { BLOCK_BYTES, BlockCursor } from './block.ts';
 import type { Extent } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
 import { IndexedBlocksWriter } from './indexed-blocks-writer.ts';
-import { encodeFooter, encodeProperties, type Layout } from './sstable-format.ts';
+import { PrefixIndexWriter } from './prefix-index-writer.ts';
+import {
+  encodeFooter,
+  encodeProperties,
+  type Layout,
+  TABLE_FORMAT,
+  WRITTEN_FORMAT,
+  type WritableFormat,
+} from './sstable-format.ts';
 import { TableSampler } from './table-sample.ts';
 
 export interface TableWriterOptions {
@@ -38,6 +46,7 @@ export interface TableWriterOptions {
   readonly expectedEntries: number;
   /** Determines expiries and marks. By default nothing expires, and entries have all marks. */
   readonly expiry?: ExpiryFilter;
+  readonly format?: WritableFormat | undefined;
 }
 
 /** Size of one write, large enough that writing costs little compared with encoding the bytes. */
@@ -59,6 +68,8 @@ export class TableWriter {
   readonly #expiry: ExpiryFilter;
   readonly #blocks: IndexedBlocksWriter;
   readonly #copies: IndexedBlocksWriter;
+  readonly #format: WritableFormat;
+  readonly #prefixIndex: PrefixIndexWriter | undefined;
   /** The marks of each entry of the current block, their union, and the size of marked entries. */
   readonly #entryMarks = new ByteWriter();
   #blockMarks = 0;
@@ -89,6 +100,8 @@ export class TableWriter {
     const store = (payload: Buffer, compression: boolean) => this.#writePiece(payload, compression);
     this.#blocks = new IndexedBlocksWriter(store, options.compression);
     this.#copies = new IndexedBlocksWriter(store, options.compression);
+    this.#format = options.format ?? WRITTEN_FORMAT;
+    this.#prefixIndex = this.#format === TABLE_FORMAT ? new PrefixIndexWriter(store) : undefined;
     this.#filter = new FilterWriter(options.expectedEntries);
     this.#sampler = new TableSampler(this.#expiry);
   }
@@ -111,6 +124,7 @@ export class TableWriter {
     this.#blockMarks |= marks;
     if (marks !== 0) this.#markedBytes += this.#blocks.blockBytes - lengthBefore;
     this.#filter.add(hashOfTableKey(entry.key));
+    this.#prefixIndex?.add(entry.key);
     this.#recordEntry(entry);
     if (pointer !== undefined) this.#uses.add(pointer);
     this.#sampler.add(entry, pointer);
@@ -125,6 +139,7 @@ export class TableWriter {
     if (this.#blocks.blockBytes > 0) this.#endBlock();
     this.#blocks.end();
     this.#copies.end();
+    const prefixIndexBytes = this.#prefixIndex?.finish() ?? 0;
     const blocksBytes = this.#offset;
     const filters = await this.#writeFilter();
     const filterBytes = this.#offset - blocksBytes;
@@ -134,10 +149,11 @@ export class TableWriter {
     const sample = this.#sampler.encode(this.#offset);
     const description = this.#describe();
     const rawBytes = this.#rawBytes;
-    const properties = encodeProperties({ ...description, rawBytes, sample, filters, copiesBytes });
+    const parts = { filters, copiesBytes, prefixIndexBytes };
+    const properties = encodeProperties({ ...description, ...parts, rawBytes, sample });
     const propertiesBytes = this.#writePiece(properties, false).length;
     const layout: Layout = { blocksBytes, filterBytes, indexBytes, propertiesBytes };
-    this.#out.raw(encodeFooter(layout, this.#number));
+    this.#out.raw(encodeFooter(layout, this.#number, this.#format));
     await this.#write();
     this.#acceptsEntries = false;
     returnJobBuffer(this.#buffer);
@@ -148,7 +164,8 @@ export class TableWriter {
   /** Approximate size of the file if the table ended here. */
   get estimatedBytes(): number {
     const unwritten = this.#blocks.unwrittenBytes + this.#copies.unwrittenBytes;
-    return this.#offset + unwritten + Math.ceil(this.#entries * FILTER_BYTES_PER_ENTRY);
+    const filterBytes = Math.ceil(this.#entries * FILTER_BYTES_PER_ENTRY);
+    return this.#offset + unwritten + filterBytes + (this.#prefixIndex?.unwrittenBytes ?? 0);
   }
 
   get #offset(): number {

@@ -40,6 +40,13 @@ test('a manifest of format 4 lists tables of earlier formats, and no value files
   equal(drops.length, 1);
 });
 
+test('a manifest of format 6 has the dropped bytes of value files', () => {
+  const hex =
+    '4b564d460000000605020201010002c30103010400000761040000076301030102018980010005ac020102a5' +
+    '800114010000003fff04808080808020010002070201010100010900000102ffffffffe216aff8';
+  deepEqual(decodeManifest(Buffer.from(hex, 'hex')).droppedValueBytes, new Map([[2, 20]]));
+});
+
 test('a manifest of format 5 has the sizes of value files', () => {
   const hex =
     '4b564d460000000505020201010002c30103010400000761040000076301030102018980010005ac020102a5' +

@@ -17,6 +17,8 @@
 //   summary  newest time varint · counts · digests                            (slot-summary.ts)
 //            A count is a varint, and a digest a u64.
 //
+// Format 7 has the fields of format 6. Its number stops an earlier release, which would take the
+// tables of format 7 for damaged files.
 // Format 5 lacks the bytes of dropped values, and format 4 also the value files and the flag 2.
 // Every future format must keep the checksum at the end. The file is replaced as a whole after each
 // flush and compaction. It takes about 80 bytes for each table, plus up to 192 KB for the counts
@@ -35,13 +37,13 @@ import type { Disk } from '../../../base/host/host.ts';
 import { type Drop, readSlotRange, writeSlotRange } from '../drop-map.ts';
 import { decodeFramed, encodeFramedParts, readWhole, replaceWhole } from '../files/whole-file.ts';
 import { type SealedSummary, Summary } from '../slot-summary.ts';
-import { readFacts, writeFacts } from '../sstable/sstable-format.ts';
+import { readFacts, WRITTEN_FORMAT, writeFacts } from '../sstable/sstable-format.ts';
 import { hasEarlierFormat, type TableInfo } from '../table-entry.ts';
 import { FOOTER_BYTES } from '../values/value-file.ts';
 import { decodeUses, encodeUses, sumBytesByFile } from '../values/value-pointer.ts';
 
 export const MANIFEST_NAME = 'manifest';
-const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 6, earlierFormats: [4, 5] };
+const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 7, earlierFormats: [4, 5, 6] };
 const SUSPECT = 1;
 const HAS_FACTS = 2;
 /** The file is encoded and written in parts of this size, which take about a millisecond. */
@@ -107,7 +109,9 @@ export function encodeManifest(manifest: Manifest): Buffer {
 }
 
 function partsOf(manifest: Manifest): Generator<Buffer, void> {
-  return encodeFramedParts(FRAME, (writer) => encodeBody(writer, manifest));
+  return encodeFramedParts({ ...FRAME, format: WRITTEN_FORMAT }, (writer) =>
+    encodeBody(writer, manifest),
+  );
 }
 
 function* encodeBody(writer: ByteWriter, manifest: Manifest): Generator<void, void> {

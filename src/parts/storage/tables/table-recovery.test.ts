@@ -117,8 +117,8 @@ const ROWS: readonly Row[] = [
   {
     name: 'a manifest of a newer format',
     file: MANIFEST_NAME,
-    spoil: (b) => withFormat(b, 7),
-    expect: /NEWER_FORMAT manifest has format 7/,
+    spoil: (b) => withFormat(b, 8),
+    expect: /NEWER_FORMAT manifest has format 8/,
   },
   {
     name: 'a manifest of an older format',

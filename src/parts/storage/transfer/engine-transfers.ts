@@ -24,6 +24,7 @@ import type { MemtableStack } from '../memtable/memtable-stack.ts';
 import { AWAITED_JOB_PACE, type JobHost } from '../paced-job.ts';
 import type { SpaceWatch } from '../space-watch.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
+import { FORMAT_WITHOUT_PREFIX_INDEX, TABLE_FORMAT } from '../sstable/sstable-format.ts';
 import { corruption, diskFull, engineClosed } from '../storage-errors.ts';
 import type { TableFile } from '../table-entry.ts';
 import type {
@@ -32,6 +33,7 @@ import type {
   OutgoingTable,
   RangePart,
   RangeSize,
+  SendOrder,
   TableOrder,
   TableTotals,
   TableTransfers,
@@ -47,6 +49,7 @@ import {
   findTablesIn,
   measureRange,
 } from './range-size.ts';
+import type { SendJob } from './transfer-job.ts';
 
 export interface TransferDependencies {
   readonly host: Pick<Host, 'disk' | 'clock'> & JobHost;
@@ -144,16 +147,17 @@ export class EngineTransfers implements TableTransfers {
     return false;
   }
 
-  send(range: TransferRange, order: TableOrder, rules: unknown): OutgoingTable {
+  send(range: TransferRange, order: SendOrder, rules: unknown): OutgoingTable {
     const { host, horizonMs, largeValueBytes, onReadError, tables } = this.#dependencies;
     this.#checkUsable(range);
     const drops = tables.drops.visible;
     const inputs = findTablesIn({ set: tables.set, drops }, range).map(({ info }) => info);
     const entries = inputs.reduce((sum, info) => sum + info.entries, 0);
-    const job = {
+    const job: SendJob = {
       number: order.number,
       sequence: order.sequence,
       bytesMax: Math.min(order.bytesMax, this.#tableBytesMax),
+      format: order.omitsPrefixIndex ? FORMAT_WITHOUT_PREFIX_INDEX : TABLE_FORMAT,
       inputs,
       bounds: boundsOfTransfer(range),
       drops: drops.drops(),

@@ -18,6 +18,7 @@ import { SingleTable } from '../merge/single-table.ts';
 import { TableSources } from '../merge/table-source.ts';
 import type { KeyBounds } from '../scan-merge.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
+import type { WritableFormat } from '../sstable/sstable-format.ts';
 import { openTable } from '../sstable/table-reader.ts';
 import { corruption, engineClosed } from '../storage-errors.ts';
 import {
@@ -36,6 +37,7 @@ import { openValueFile, type ValueFile, valuesName } from '../values/value-file.
 import { decodePointer, prefixOfValue } from '../values/value-pointer.ts';
 
 export interface BuildJob extends TableOrder {
+  readonly format?: WritableFormat;
   readonly expectedEntries: number;
   readonly largeValueBytes: number;
   /** Plain data for the module that runs the job. */
@@ -223,6 +225,7 @@ function openFiles(
     numbers: { table: number, values: number + 1 },
     isSynced: false,
     compression: true,
+    format: job.format,
     expectedEntries,
     largeValueBytes,
     stripper,

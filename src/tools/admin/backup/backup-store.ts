@@ -40,7 +40,7 @@ export interface StoreWriter {
 
 /** A file that is being written, and that readers do not see yet. */
 export interface PendingFile {
-  /** The caller must not change `bytes` afterwards. */
+  /** The caller may reuse `bytes` once the promise has settled. */
   append(bytes: Buffer): Promise<void>;
   /** Publishes the file, and returns its tag if the store has tags. */
   commit(): Promise<string | undefined>;

@@ -2,7 +2,7 @@
 // request is retried on the next node. A backup thus survives the restart or loss of a node.
 
 import type { IncomingMessage } from 'node:http';
-import { buffer, json } from 'node:stream/consumers';
+import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, hasCode, KvorumError } from '../../../base/errors.ts';
 import { splitAddress } from '../../../base/ids.ts';
@@ -41,6 +41,7 @@ import {
   resolveHttpUrl,
 } from '../http-request.ts';
 import { addressOf, tlsFor, withProtocol } from '../node-urls.ts';
+import { readBody } from './read-body.ts';
 
 /** A keyspace as the HTTP API describes it. */
 export interface ClusterKeyspace extends Omit<Keyspace, 'merge'> {
@@ -224,7 +225,7 @@ export class ClusterCopies {
     const path = `${keyspacePath(keyspace)}/digests`;
     return this.request({ method: 'GET', path }, async (response) => {
       const time = String(response.headers['x-kvorum-time']);
-      return { digests: await buffer(response), time };
+      return { digests: await readBody(response), time };
     });
   }
 

@@ -1,7 +1,6 @@
 // A snapshot of a cluster, as a backup or an export uses it. This file takes the snapshot, renews
 // its lease, replaces it if the nodes lose it, and releases it.
 
-import { buffer } from 'node:stream/consumers';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import {
   BACKUP_PORTION,
@@ -13,6 +12,7 @@ import type { SnapshotResponse } from '../../../server/api/maintenance.ts';
 import { queryOf } from '../http-request.ts';
 import { retry } from '../retry.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
+import { readBody } from './read-body.ts';
 import type { PortionSource } from './slot-fetcher.ts';
 import { describeUnseenDataCenter, SlotReader } from './slot-reader.ts';
 
@@ -97,12 +97,14 @@ export class ClusterSnapshot {
     return {
       async readOutline() {
         const path = `${prefix}/outline`;
-        return KEYSPACE_OUTLINE.decode(await cluster.request({ method: 'GET', path }, buffer));
+        return KEYSPACE_OUTLINE.decode(await cluster.request({ method: 'GET', path }, readBody));
       },
       async readPortion(request) {
         const path = `${prefix}/changes`;
         const body = BACKUP_PORTION_REQUEST.encode(request);
-        return BACKUP_PORTION.decode(await cluster.request({ method: 'POST', path, body }, buffer));
+        return BACKUP_PORTION.decode(
+          await cluster.request({ method: 'POST', path, body }, readBody),
+        );
       },
     };
   }

@@ -123,7 +123,7 @@ export class S3Store implements BackupStore {
   #createFile(name: string, lease: S3Lease): PendingFile {
     const upload = new S3Upload(this.#client, name);
     return {
-      append: (bytes) => upload.append(bytes),
+      append: (bytes) => upload.append(Buffer.from(bytes)),
       async commit() {
         await lease.confirm();
         return await upload.commit();

@@ -146,7 +146,7 @@ export class SlotFileWriter {
   }
 
   async #flush(): Promise<void> {
-    const bytes = this.#unwritten.copy();
+    const bytes = this.#unwritten.view();
     this.#unwritten.clear();
     if (bytes.length > 0) await this.#append(bytes);
   }

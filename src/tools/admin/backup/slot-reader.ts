@@ -1,7 +1,6 @@
 // Reads the slots of one keyspace over HTTP, with the pages of their collections. The routes of a
 // snapshot and the routes of the current data differ only in their prefix.
 
-import { buffer } from 'node:stream/consumers';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import {
   type ChunkPortion,
@@ -10,6 +9,7 @@ import {
 import { keyspacePath, queryOf } from '../http-request.ts';
 import { formatRanges } from '../progress.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
+import { readBody } from './read-body.ts';
 
 const DIGEST_BYTES = 8;
 /** Maximum number of slots per request. Their list takes at most 12 KB in the request path. */
@@ -72,7 +72,7 @@ export class SlotReader {
     const digests = await this.#cluster.request({ method: 'GET', path }, (response) => {
       const unseen = response.headers['x-kvorum-unseen']?.toString().split(',');
       this.unseenDataCenters = unseen?.filter((name) => name !== '').map(decodeURIComponent);
-      return buffer(response);
+      return readBody(response);
     });
     return findChangedSlots(digests, knownDigestOf);
   }
@@ -112,7 +112,10 @@ export class SlotReader {
   #fetch(resource: string): Promise<Portion> {
     const path = `${this.#path}/${resource}`;
     return this.#cluster.request({ method: 'GET', path }, async (response) => {
-      return { parts: await buffer(response), next: response.headers['x-kvorum-next']?.toString() };
+      return {
+        parts: await readBody(response),
+        next: response.headers['x-kvorum-next']?.toString(),
+      };
     });
   }
 }

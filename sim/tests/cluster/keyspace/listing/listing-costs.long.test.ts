@@ -104,6 +104,22 @@ test('the replicas apply MATCH and TYPE, and read no large value', async () => {
   }
 });
 
+test('a listing by prefix costs about its result, although its keys are in all slots', async () => {
+  const s = await ListingScenario.start(3);
+  const keys = keysOf('key:', 8_000);
+  await s.sendForEach(keys, 'SET', 'v'.repeat(300));
+  for (const prefix of ['key:123', 'key:45', 'other']) {
+    const expected = keys.filter((key) => key.startsWith(prefix));
+    const cost = await s.measure(() =>
+      s.scan({ options: ['MATCH', `${prefix}*`, 'COUNT', '1000'] }),
+    );
+    assertSameKeys(cost.result.keys, expected);
+    equal(cost.result.cursors.length, 1);
+    assertBetween(cost.entries, 0, R * (1.5 * expected.length + 30));
+    assertBetween(cost.blocks, 0, R * (expected.length + 10));
+  }
+});
+
 test('a listing skips the pages of large collections', async () => {
   const s = await ListingScenario.start(1);
   const lists = keysOf('list:', 15);

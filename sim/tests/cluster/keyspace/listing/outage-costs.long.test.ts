@@ -54,6 +54,12 @@ for (const [where, prefix] of [
     await s.sendForEach(jobs, 'HSET', 'data', 'value');
     await s.sendForEach(jobs, 'DEL');
     await assertSameCost();
+    const byPrefix = await s.measure(() => s.send('n1', 'KEYS', `${prefix}job:*`));
+    assertSameKeys(byPrefix.result, keysOf(`${prefix}job:`, 10));
+    ok(
+      byPrefix.entries < JOBS,
+      `${byPrefix.entries} entries for ${JOBS} deleted keys on two nodes`,
+    );
     await s.sendForEach(keysOf(`${prefix}lock:`, JOBS), 'SET', 'token', 'PX', '500');
     await assertSameCost();
     equal(await s.send('n1', 'DBSIZE'), kept.length);

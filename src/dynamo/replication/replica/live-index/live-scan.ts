@@ -15,11 +15,19 @@ import type { NodeEngine } from '../../../local-data/node-engine.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { ReplicaContext } from '../replica-context.ts';
 import { findFirstKeyOf } from './live-index.ts';
-import { estimateEntries, GAP_KEYS_MIN, isSingleKey, type Span } from './live-spans.ts';
+import {
+  estimateEntries,
+  GAP_KEYS_MIN,
+  isSingleKey,
+  type LiveSpans,
+  type Span,
+} from './live-spans.ts';
 
 type ScanContext = Pick<ReplicaContext, 'dead' | 'engine' | 'liveIndex'>;
 
 const SPAN_LIMITS = { bytesMax: 1024 * 1024, isPrefixEnough: true };
+/** A read by prefix may find nothing, although it costs as much as this many entries. */
+const PREFIX_READ_ENTRIES = 32;
 
 /** Like scanClientKeys(), but the portion may omit keys that are deleted or expired. */
 export function scanLiveKeys(
@@ -55,6 +63,7 @@ class LiveScan {
   readonly #context: ScanContext;
   readonly #range: ScanRange;
   readonly #limits: ScanLimits;
+  readonly #prefix: string;
   readonly #entries: Entry[] = [];
   /** The position that the scan has reached. */
   #slot: Slot;
@@ -66,6 +75,7 @@ class LiveScan {
     this.#context = context;
     this.#range = range;
     this.#limits = limits;
+    this.#prefix = limits.prefix?.toString('latin1') ?? '';
     this.#slot = range.fromSlot;
     this.#after = range.after;
     this.#entriesLeft = limits.entriesMax;
@@ -77,7 +87,7 @@ class LiveScan {
     const { keyspace, toSlot } = this.#range;
     while (this.#slot <= toSlot) {
       const spans = liveIndex.spansOf(keyspace, this.#slot);
-      const span = spans?.list.findFrom(findFirstKeyOf({ after: this.#after }));
+      const span = spans && this.#findSpan(spans);
       const isAtEnd = spans ? span === undefined : engine.countOf(keyspace, this.#slot) === 0;
       if (isAtEnd) this.#passSlot(this.#slot);
       else if (this.#entriesLeft <= 0 || this.#bytesLeft <= 0) {
@@ -88,6 +98,15 @@ class LiveScan {
       else await this.#readRange(span);
     }
     return { entries: this.#entries, next: undefined };
+  }
+
+  /** Returns the next span of the slot that may have a key with the prefix. */
+  #findSpan({ list }: LiveSpans): Span | undefined {
+    const prefix = this.#prefix;
+    let firstKey = findFirstKeyOf({ after: this.#after });
+    if (firstKey < prefix) firstKey = prefix;
+    const span = list.findFrom(firstKey);
+    return span && span.first.slice(0, prefix.length) <= prefix ? span : undefined;
   }
 
   #passSlot(slot: Slot): void {
@@ -131,7 +150,8 @@ class LiveScan {
         liveCount += count;
         deadCount = 0;
       } else deadCount += dead.at({ keyspace, slot })?.index.count || (isIndexed ? Infinity : 0);
-      if (deadCount >= GAP_KEYS_MIN || liveCount > this.#entriesLeft) break;
+      const fillsPortion = this.#prefix === '' && liveCount > this.#entriesLeft;
+      if (deadCount >= GAP_KEYS_MIN || fillsPortion) break;
     }
     await this.#readUpTo(lastSlot, this.#entriesLeft);
   }
@@ -141,6 +161,7 @@ class LiveScan {
     const limits = { ...this.#limits, entriesMax, bytesMax: this.#bytesLeft };
     const { entries, next } = await scanClientKeys(this.#context.engine, range, limits);
     this.#add(entries);
+    if (this.#prefix !== '') this.#entriesLeft -= PREFIX_READ_ENTRIES;
     if (next === undefined) return this.#passSlot(toSlot);
     this.#slot = next.fromSlot;
     this.#after = next.after;
