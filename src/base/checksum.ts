@@ -3,11 +3,141 @@
 // attacker. With a seed, a checksum also depends on the location of the data, so correct bytes in
 // the wrong file or at the wrong offset fail too.
 //
+// Node.js builds zlib without the processor's instructions for CRCs, and a large node computes the
+// CRC of each written byte about fifteen times. So a long message is first folded into a short
+// message with the same CRC, which takes only XORs. JavaScript has no vectors, so that one loop is
+// WebAssembly.
+//
+// The CRC is a remainder modulo a polynomial, so adding a multiple of that polynomial changes
+// nothing. x^300 + x^155 + x^117 + x^89 + 1 is such a multiple, and so is its eighth power, whose
+// exponents count bytes. A byte can therefore be cleared by XORing it into the bytes 145, 183, 211
+// and 300 places later. Doing so from the front leaves only the end of the message.
+//
 // This is the only import of a `node:` module in the core. The function is pure.
 
 import { crc32 as zlibCrc32 } from 'node:zlib';
 
+/** Below this length, folding costs more than it saves. */
+const FOLDED_MESSAGE_BYTES_MIN = 1536;
+/** Longer messages are folded in parts, which fit into the L1 cache. */
+const PART_BYTES_MAX = 16 * 1024;
+
 /** Unsigned 32-bit CRC of `bytes`, continued from `seed`; 0 starts a new checksum. */
 export function crc32(bytes: Uint8Array, seed = 0): number {
-  return zlibCrc32(bytes, seed);
+  if (bytes.length < FOLDED_MESSAGE_BYTES_MIN) return zlibCrc32(bytes, seed);
+  crcOfPart ??= createFoldingCrc() ?? zlibCrc32;
+  if (bytes.length <= PART_BYTES_MAX) return crcOfPart(bytes, seed);
+  let crc = seed;
+  for (let at = 0; at < bytes.length; at += PART_BYTES_MAX) {
+    crc = crc32(bytes.subarray(at, at + PART_BYTES_MAX), crc);
+  }
+  return crc;
+}
+
+type Crc = (bytes: Uint8Array, seed: number) => number;
+
+let crcOfPart: Crc | undefined;
+
+const DISTANCES = [300, 211, 183, 145];
+const VECTOR_BYTES = 16;
+/** At least the greatest distance, in whole vectors and in zlib's steps of 40 bytes. */
+const FOLDED_BYTES = 320;
+const ZEROS = new Uint8Array(FOLDED_BYTES + VECTOR_BYTES);
+/** Every message is copied so that it ends at END. Its folded form begins at FOLDED. */
+const END = ZEROS.length + PART_BYTES_MAX;
+const FOLDED = END - FOLDED_BYTES;
+
+/** Returns undefined if this process cannot run the loop, as with --jitless or `ulimit -v`. */
+export function createFoldingCrc(): Crc | undefined {
+  let exports: FoldingExports;
+  try {
+    exports = new WebAssembly.Instance(new WebAssembly.Module(assembleModule())).exports;
+  } catch {
+    return undefined;
+  }
+  const { fold } = exports;
+  const memory = new Uint8Array(exports.memory.buffer);
+  const words = new DataView(exports.memory.buffer);
+  const folded = memory.subarray(FOLDED, END);
+  return (bytes, seed) => {
+    const start = END - bytes.length;
+    memory.set(ZEROS, start - ZEROS.length);
+    memory.set(bytes, start);
+    // zlib starts from the complement of the seed, which is equivalent to XORing it into the bytes.
+    words.setInt32(start, words.getInt32(start, true) ^ ~seed, true);
+    fold(start & -VECTOR_BYTES, END, VECTOR_BYTES);
+    // The last bytes are not cleared, so what they have passed to each other is taken back.
+    memory.set(ZEROS, FOLDED - ZEROS.length);
+    fold(END - VECTOR_BYTES, FOLDED - VECTOR_BYTES, -VECTOR_BYTES);
+    return zlibCrc32(folded, 0xffff_ffff);
+  };
+}
+
+interface FoldingExports {
+  readonly memory: { readonly buffer: ArrayBuffer };
+  /** XORs the bytes at all DISTANCES before a vector into it, for each vector until `stop`. */
+  readonly fold: (at: number, stop: number, step: number) => void;
+}
+
+/** The types of Node.js lack this global. */
+declare const WebAssembly: {
+  readonly Module: new (bytes: Uint8Array) => object;
+  readonly Instance: new (module: object) => { readonly exports: FoldingExports };
+};
+
+// The instructions that fold() needs, in the binary format of WebAssembly.
+const LOOP = [0x03, 0x40];
+const END_OF_BLOCK = [0x0b];
+const REPEAT_IF = [0x0d, 0];
+const I32_NE = [0x47];
+const I32_ADD = [0x6a];
+const V128_XOR = [0xfd, 0x51];
+/** The operands of these two are the alignment and an offset. */
+const V128_LOAD = [0xfd, 0x00, 0, 0];
+const V128_STORE = [0xfd, 0x0b, 0, 0];
+const localGet = (local: number) => [0x20, local];
+const localTee = (local: number) => [0x22, local];
+/** Encodes a number between -2^13 and 2^13. */
+const i32Const = (value: number) => [0x41, (value & 0x7f) | 0x80, (value >> 7) & 0x7f];
+
+function assembleFold(): number[] {
+  const at = 0;
+  const stop = 1;
+  const step = 2;
+  return [
+    LOOP,
+    localGet(at),
+    localGet(at),
+    V128_LOAD,
+    ...DISTANCES.flatMap((distance) => [
+      localGet(at),
+      i32Const(-distance),
+      I32_ADD,
+      V128_LOAD,
+      V128_XOR,
+    ]),
+    V128_STORE,
+    localGet(at),
+    localGet(step),
+    I32_ADD,
+    localTee(at),
+    localGet(stop),
+    I32_NE,
+    REPEAT_IF,
+    END_OF_BLOCK,
+  ].flat();
+}
+
+function assembleModule(): Uint8Array {
+  const i32 = 0x7f;
+  const sized = (bytes: readonly number[]) => [bytes.length, ...bytes];
+  const name = (text: string) => sized([...Buffer.from(text)]);
+  return Uint8Array.from([
+    ...[...Buffer.from('\0asm'), 1, 0, 0, 0],
+    ...[1, ...sized([1, 0x60, ...sized([i32, i32, i32]), 0])], // One type, without results.
+    ...[3, ...sized([1, 0])], // One function of that type.
+    ...[5, ...sized([1, 1, 1, 1])], // One memory of exactly 64 KiB.
+    ...[7, ...sized([2, ...name('fold'), 0, 0, ...name('memory'), 2, 0])], // Both are exported.
+    ...[10, ...sized([1, ...sized([0, ...assembleFold(), ...END_OF_BLOCK])])], // No more locals.
+  ]);
 }

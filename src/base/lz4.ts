@@ -23,7 +23,7 @@ const LENGTH_CONTINUES = 15;
  * Up to this length, a loop in JavaScript is faster than a built-in copy, whose call costs 40 ns.
  */
 const LOOP_BYTES_MAX = 32;
-/** Decompression copies in steps of two words, which beats a built-in copy up to this length. */
+/** Bytes are copied in steps of two words, which beats a built-in copy up to this length. */
 const STEP_BYTES = 8;
 const STEPS_BYTES_MAX = 160;
 
@@ -45,27 +45,38 @@ export function compressedBytesMax(length: number): number {
  */
 export function compress(from: Uint8Array, to: Uint8Array): number {
   positions.fill(0);
+  // Words are read through views, which is twice as fast as assembling them from bytes.
+  const source = new DataView(from.buffer, from.byteOffset, from.length);
+  const target = new DataView(to.buffer, to.byteOffset, to.length);
   const lastMatch = from.length - NO_MATCH_IN_LAST;
+  const matchesEnd = from.length - LITERALS_AT_END;
   let written = 0;
   let anchor = 0;
   for (let at = 0, misses = 0; at < lastMatch; ) {
-    const hash = hashAt(from, at);
+    const word = source.getInt32(at, true);
+    const hash = Math.imul(word, 0x9e3779b1) >>> (32 - HASH_BITS);
     const match = (positions[hash] as number) - 1;
     positions[hash] = at + 1;
-    if (match < 0 || at - match > DISTANCE_MAX || !isSameAt(from, match, at)) {
+    if (match < 0 || at - match > DISTANCE_MAX || source.getInt32(match, true) !== word) {
       at += 1 + (misses++ >> STEP_AFTER_BITS);
       continue;
     }
-    const length = matchLength(from, match, at);
-    written = writeLiterals(from, anchor, at, to, written, length - MATCH_BYTES_MIN);
-    to[written++] = (at - match) & 0xff;
-    to[written++] = (at - match) >>> 8;
-    written = writeLength(to, written, length - MATCH_BYTES_MIN);
+    const length = matchLength(source, match, at, matchesEnd);
+    const literals = at - anchor;
+    written = writeToken(to, written, literals, length - MATCH_BYTES_MIN);
+    // Both buffers have at least NO_MATCH_IN_LAST further bytes.
+    if (literals <= STEPS_BYTES_MAX) copySteps(target, written, source, anchor, literals);
+    else copyInto(to, written, from, anchor, literals);
+    written += literals;
+    target.setUint16(written, at - match, true);
+    written = writeLength(to, written + 2, length - MATCH_BYTES_MIN);
     at += length;
     anchor = at;
     misses = 0;
   }
-  return writeLiterals(from, anchor, from.length, to, written, 0);
+  written = writeToken(to, written, from.length - anchor, 0);
+  copyInto(to, written, from, anchor, from.length - anchor);
+  return written + from.length - anchor;
 }
 
 /**
@@ -125,45 +136,25 @@ function bad(what: string, at: number): Error {
   return badBytes(`lz4: ${what} at offset ${at}`);
 }
 
-function hashAt(bytes: Uint8Array, at: number): number {
-  const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
-  const high = (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8);
-  return Math.imul(low | (high << 16), 0x9e3779b1) >>> (32 - HASH_BITS);
-}
-
-function isSameAt(bytes: Uint8Array, one: number, other: number): boolean {
-  return (
-    bytes[one] === bytes[other] &&
-    bytes[one + 1] === bytes[other + 1] &&
-    bytes[one + 2] === bytes[other + 2] &&
-    bytes[one + 3] === bytes[other + 3]
-  );
-}
-
-function matchLength(bytes: Uint8Array, match: number, at: number): number {
-  const end = bytes.length - LITERALS_AT_END;
+/** Returns the length of the match at `at`, whose first bytes are known to be equal. */
+function matchLength(bytes: DataView, match: number, at: number, end: number): number {
+  const distance = at - match;
   let next = at + MATCH_BYTES_MIN;
-  while (next < end && bytes[next] === bytes[match + next - at]) next += 1;
+  for (; next + 4 <= end; next += 4) {
+    const difference = bytes.getInt32(next) ^ bytes.getInt32(next - distance);
+    if (difference !== 0) return next + (Math.clz32(difference) >> 3) - at;
+  }
+  while (next < end && bytes.getUint8(next) === bytes.getUint8(next - distance)) next += 1;
   return next - at;
 }
 
 /**
- * Writes a token, the literal length and the literals. Returns the end position. `match` is the
- * match length beyond the minimum.
+ * Writes a token and the literal length. Returns the end position. `match` is the match length
+ * beyond the minimum.
  */
-function writeLiterals(
-  from: Uint8Array,
-  start: number,
-  end: number,
-  to: Uint8Array,
-  written: number,
-  match: number,
-): number {
-  const literals = end - start;
+function writeToken(to: Uint8Array, written: number, literals: number, match: number): number {
   to[written] = (Math.min(literals, LENGTH_CONTINUES) << 4) | Math.min(match, LENGTH_CONTINUES);
-  const at = writeLength(to, written + 1, literals);
-  copyInto(to, at, from, start, literals);
-  return at + literals;
+  return writeLength(to, written + 1, literals);
 }
 
 /** Writes the part of a length that does not fit into the token. */
