@@ -8,7 +8,7 @@
 //
 // More facts about slots can be kept the same way if a change can update them in constant time.
 
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, storeVarint } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { ChangeView } from './change-view.ts';
 import { CHANGES_SLOTS, type DigestTable, type SlotRange } from './engine.ts';
@@ -152,8 +152,8 @@ export class SlotCounts {
   }
 }
 
-function writeCount(writer: ByteWriter, counts: Int32Array, at: number): void {
-  writer.varint(counts[at] as number);
+function writeCount(bytes: Buffer, to: number, counts: Int32Array, at: number): number {
+  return storeVarint(bytes, to, counts[at] as number);
 }
 
 function readCount(reader: ByteReader, counts: Int32Array, at: number): void {
@@ -223,9 +223,16 @@ export class SlotDigests {
   }
 }
 
-function writeDigest(writer: ByteWriter, words: Int32Array, at: number): void {
-  writer.u32((words[at] as number) >>> 0);
-  writer.u32((words[at + 1] as number) >>> 0);
+function writeDigest(bytes: Buffer, to: number, words: Int32Array, at: number): number {
+  return storeWord(bytes, storeWord(bytes, to, words[at] as number), words[at + 1] as number);
+}
+
+function storeWord(bytes: Buffer, to: number, word: number): number {
+  bytes[to] = word >> 24;
+  bytes[to + 1] = word >> 16;
+  bytes[to + 2] = word >> 8;
+  bytes[to + 3] = word;
+  return to + 4;
 }
 
 function readDigest(reader: ByteReader, words: Int32Array, at: number): void {
@@ -234,7 +241,10 @@ function readDigest(reader: ByteReader, words: Int32Array, at: number): void {
   if (words[at] === 0 && words[at + 1] === 0) throw badBytes('the digest of a slot is empty');
 }
 
-export type WriteWords = (writer: ByteWriter, words: Int32Array, at: number) => void;
+/** Stores the words of one slot at `to`, and returns the end. */
+export type WriteWords = (bytes: Buffer, to: number, words: Int32Array, at: number) => number;
+/** The most that a slot takes: the number of skipped slots, and a digest. */
+const SLOT_BYTES_MAX = 2 + 8;
 /** Reads the words of one slot. Throws BAD_BYTES if they are malformed or all 0. */
 export type SlotWordsDecoder = (reader: ByteReader, words: Int32Array, at: number) => void;
 
@@ -298,14 +308,17 @@ export class SlotTable {
   }
 
   #writeSlots(writer: ByteWriter, words: Int32Array, writeWords: WriteWords): void {
-    const slots = usedSlots(words, this.#wordsPerSlot);
-    writer.varint(slots.length);
-    let next = 0;
-    for (const slot of slots) {
-      writer.varint(slot - next);
-      writeWords(writer, words, slot * this.#wordsPerSlot);
+    const count = findUsedSlots(words, this.#wordsPerSlot);
+    writer.varint(count);
+    const bytes = writer.reserve(count * SLOT_BYTES_MAX);
+    let to = writer.length;
+    for (let index = 0, next = 0; index < count; index++) {
+      const slot = usedSlots[index] as number;
+      to = storeVarint(bytes, to, slot - next);
+      to = writeWords(bytes, to, words, slot * this.#wordsPerSlot);
       next = slot + 1;
     }
+    writer.advanceTo(to);
   }
 
   #readSlots(reader: ByteReader, words: Int32Array, readWords: SlotWordsDecoder): void {
@@ -325,18 +338,21 @@ export class SlotTable {
  */
 const EMPTY_STRETCH = Buffer.alloc(2048);
 
-/** Returns the slots that have a non-zero word, in ascending order. */
-function usedSlots(words: Int32Array, wordsPerSlot: number): number[] {
+const usedSlots = new Uint16Array(SLOT_COUNT);
+
+/** Lists the slots that have a non-zero word in `usedSlots`, ascending. Returns their number. */
+function findUsedSlots(words: Int32Array, wordsPerSlot: number): number {
   const bytes = Buffer.from(words.buffer);
-  const slots: number[] = [];
-  for (let from = 0; from < bytes.length; from += EMPTY_STRETCH.length) {
-    const end = from + EMPTY_STRETCH.length;
-    if (EMPTY_STRETCH.compare(bytes, from, end) === 0) continue;
-    for (let at = from / 4; at < end / 4; at++) {
-      if (words[at] === 0) continue;
-      const slot = Math.floor(at / wordsPerSlot);
-      if (slot !== slots.at(-1)) slots.push(slot);
+  const stretchSlots = EMPTY_STRETCH.length / 4 / wordsPerSlot;
+  let count = 0;
+  for (let first = 0; first < SLOT_COUNT; first += stretchSlots) {
+    const from = 4 * wordsPerSlot * first;
+    if (EMPTY_STRETCH.compare(bytes, from, from + EMPTY_STRETCH.length) === 0) continue;
+    for (let slot = first; slot < first + stretchSlots; slot++) {
+      let union = 0;
+      for (let word = 0; word < wordsPerSlot; word++) union |= words[slot * wordsPerSlot + word]!;
+      if (union !== 0) usedSlots[count++] = slot;
     }
   }
-  return slots;
+  return count;
 }
