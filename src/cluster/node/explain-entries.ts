@@ -17,7 +17,7 @@ import { tableOf, withShownValues } from '../../dynamo/crdt/sibling-tables.ts';
 
 /**
  * `shown`: reads return this write. `added`: these increments count. `older`: a concurrent write of
- * the element is later, or is no number. `hidden`: a concurrent write has given the key another type.
+ * the element is later, or is no number. `hidden`: a concurrent write has changed the type.
  */
 export type EntryFate = 'shown' | 'added' | 'older' | 'hidden';
 

@@ -103,7 +103,8 @@ export class CounterHandle extends KeyHandle {
 
   /**
    * Adds to the counter and resolves with the result (INCRBY). `ttlMs` applies only if the key has
-   * no expiry yet, as a rate limit needs it, and is set atomically by a script.
+   * no expiry yet, as a rate limit needs it, and is set atomically by a script. A script needs a
+   * majority even in an active-active keyspace.
    */
   increment(amount = 1, options: ExpiryOptions = {}): Promise<number> {
     return this.#add('INCRBY', amount, options);

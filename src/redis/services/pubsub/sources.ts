@@ -4,8 +4,8 @@
 // - A sender has given up batches, or does not know whether a command was committed.
 // - A sender has restarted or become unreachable while a topic was active there. A sender that is
 //   silent, but whose connection is open, may only be paused, and gets time to return.
-//   The events of active-active keyspaces are in doubt only until a far sender proves to have ended,
-//   because they may follow the later events of this data center.
+//   The events of active-active keyspaces are only in doubt until a far sender proves to have
+//   ended, because they may follow the later events of this data center.
 // - A sender has ended while this node was frozen or cut off, so batches may have waited there.
 // - This node has reached fewer than half of the members for a while, and no majority of its own
 //   data center, unless the others have all stopped in order (separations.ts).
@@ -115,8 +115,8 @@ export class Sources {
 
   /**
    * Resolves when all publications of the commands that are open in these slots on other nodes have
-   * arrived. Resolves with false if some node has not confirmed that. The writes of an active-active
-   * keyspace have no order between data centers, so only the near nodes confirm its slots.
+   * arrived. Resolves with false if some node has not confirmed that. An active-active keyspace
+   * has no order between data centers, so only the near nodes confirm its slots.
    */
   async confirm(slotIds: readonly number[]): Promise<boolean> {
     const servers = this.#servers;
