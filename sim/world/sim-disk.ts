@@ -18,6 +18,7 @@ import type {
 import { type LastingFault, type SimDirectory, THE_DIRECTORY } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
 import { ORDERING_GAP_MS, type SimProcess } from './sim-process.ts';
+import { SimReadQueue } from './sim-read-queue.ts';
 
 /** The errno with which each lasting fault fails one kind of operation. */
 type Errnos = Readonly<Partial<Record<LastingFault, string>>>;
@@ -31,10 +32,12 @@ const OPENING: Errnos = { ...CHANGING, ...LISTING };
 export class SimDisk implements Disk {
   readonly #directory: SimDirectory;
   readonly #process: SimProcess;
+  readonly #queue: SimReadQueue;
 
   constructor(directory: SimDirectory, life: SimProcess) {
     this.#directory = directory;
     this.#process = life;
+    this.#queue = new SimReadQueue(directory, life);
   }
 
   create(name: string): Promise<DiskFile> {
@@ -45,14 +48,14 @@ export class SimDisk implements Disk {
       if (!this.#directory.hasRoomFor(1)) throw failure(name, 'ENOSPC');
       const file = new SimFile();
       this.#directory.change({ kind: 'create', name, file });
-      return new SimDiskFile(name, file, this.#directory, this.#process);
+      return this.#openFile(name, file);
     });
   }
 
   open(name: string): Promise<DiskFile> {
     return this.#perform(`opens ${name}`, () => {
       checkFault(this.#directory, name, OPENING);
-      return new SimDiskFile(name, this.#existing(name), this.#directory, this.#process);
+      return this.#openFile(name, this.#existing(name));
     });
   }
 
@@ -107,6 +110,15 @@ export class SimDisk implements Disk {
     });
   }
 
+  isKeepingUp(limitMs: number): boolean {
+    return this.#queue.isKeepingUp(limitMs);
+  }
+
+  #openFile(name: string, file: SimFile): DiskFile {
+    const disk = { directory: this.#directory, life: this.#process, queue: this.#queue };
+    return new SimDiskFile(name, file, disk);
+  }
+
   #unlock(): void {
     if (this.#directory.lockedBy === this.#process) this.#directory.lockedBy = undefined;
   }
@@ -129,11 +141,18 @@ export class SimDisk implements Disk {
   }
 }
 
+interface DiskOfFile {
+  readonly directory: SimDirectory;
+  readonly life: SimProcess;
+  readonly queue: SimReadQueue;
+}
+
 class SimDiskFile implements DiskFile {
   readonly name: string;
   readonly #file: SimFile;
   readonly #directory: SimDirectory;
   readonly #process: SimProcess;
+  readonly #queue: SimReadQueue;
   #isClosed = false;
   /**
    * The time at which the last change completes. Changes complete in the order in which they
@@ -141,11 +160,12 @@ class SimDiskFile implements DiskFile {
    */
   #lastChangeEndsMs = 0;
 
-  constructor(name: string, file: SimFile, directory: SimDirectory, life: SimProcess) {
+  constructor(name: string, file: SimFile, { directory, life, queue }: DiskOfFile) {
     this.name = name;
     this.#file = file;
     this.#directory = directory;
     this.#process = life;
+    this.#queue = queue;
   }
 
   size(): number {
@@ -218,12 +238,15 @@ class SimDiskFile implements DiskFile {
   }
 
   readLater(offset: number, length: number, listener: ReadListener): void {
-    const end = (result: Buffer | Error) => {
-      listener(result);
-      // The real disk reuses the memory, so a listener that keeps the bytes must fail here too.
-      if (!(result instanceof Error)) result.fill(0xdd);
-    };
-    this.read(offset, length).then(end, end);
+    this.#queue.add((onEnd) => {
+      const end = (result: Buffer | Error) => {
+        onEnd();
+        listener(result);
+        // The real disk reuses the memory, so a listener that keeps the bytes must fail here too.
+        if (!(result instanceof Error)) result.fill(0xdd);
+      };
+      this.read(offset, length).then(end, end);
+    });
   }
 
   sync(): Promise<void> {

@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { ByteSpan } from '../../../../../src/base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../../../src/base/ids.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
+import { DISK_QUEUE_MS_MAX, DISK_SLOW_MS } from '../../../../../src/dynamo/local-data/key-loads.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { Coordinator } from '../../../../../src/dynamo/replication/coordinator/coordinator.ts';
 import { LockFreeGuard } from '../../../../../src/log/leader/locking/lock-free-guard.ts';
@@ -259,6 +260,28 @@ test('a read that hangs delays only its own request, which other replicas then s
   cold.disk('n1').setPace({ readMs: 0.1 });
   await world.settle(Promise.all([slow, read('fast')]));
   deepEqual(order, ['fast', 'slow']);
+});
+
+test('reads that queue for a healthy disk stay on the fast path, but not for a slow disk', async () => {
+  const cold = await ColdCluster.start(3);
+  const [queued, slow, frozen] = [keysOf('queued', 60), keysOf('slow', 12), keysOf('frozen', 12)];
+  await cold.write('n1', [...queued, ...slow, ...frozen], BLOCK_BYTES);
+  await cold.evict('n1', 0);
+  const read = async (keys: string[]) => {
+    const startMs = cold.world.nowMs;
+    const { left, replies } = await cold.measure('n1', getsOf(keys));
+    ok(replies.join() === keys.map((key) => valueFor(key, BLOCK_BYTES)).join(), 'the values');
+    return { left, ms: cold.world.nowMs - startMs };
+  };
+  cold.disk('n1').setPace({ readMs: 2, readsAtOnce: 1 });
+  const { left, ms } = await read(queued);
+  ok(left === 0 && ms > 2 * DISK_SLOW_MS, `${left} reads left the fast path in ${ms} ms`);
+  cold.disk('n1').setPace({ readMs: 1_000, readsAtOnce: 4 });
+  ok((await read(slow)).ms < DISK_QUEUE_MS_MAX / 2, 'other replicas stand in for a slow disk');
+  await cold.world.runFor(20_000);
+  cold.disk('n1').setPace({ readMs: 0.1 });
+  cold.disk('n1').setFault('frozen');
+  ok((await read(frozen)).ms < DISK_QUEUE_MS_MAX / 2, 'other replicas stand in for a hung disk');
 });
 
 test('a replica that cannot load its copy in time confirms nothing', async () => {
