@@ -63,7 +63,7 @@ import { Scrubber } from './scrub/scrubber.ts';
 import type { SpaceWatch } from './space-watch.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
 import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts';
-import { tableMemoryOf, tableStats } from './tables/table-stats.ts';
+import { metadataBytesOf, tableMemoryOf, tableStats } from './tables/table-stats.ts';
 import type { TableStore } from './tables/table-store.ts';
 import { EngineTransfers } from './transfer/engine-transfers.ts';
 import { type Pressure, pressureOf } from './write-pressure.ts';
@@ -161,7 +161,7 @@ export class LogStructuredEngine implements Engine {
     });
     this.#monitor = new DiskMonitor({ host, log: this.#log, onRepaired: () => this.#retryWork() });
     this.#view = this.#currentView();
-    this.#reportMemory();
+    this.#renewView();
     const writePace = paceOfWrites(host.clock, () => this.#log.stats().logBytesWritten);
     const leastPaceUnless = (isBehind: () => boolean) => () => {
       return isBehind() || recovered.space.isLow ? Number.POSITIVE_INFINITY : writePace();
@@ -709,6 +709,7 @@ export class LogStructuredEngine implements Engine {
   }
 
   #renewView(): void {
+    this.memory.setMetadataNeed(metadataBytesOf(this.#tables.set));
     this.#memtables.limitTo(this.memory.memtablesBytesMax);
     this.#view = this.#currentView();
     this.#reportMemory();

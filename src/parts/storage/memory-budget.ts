@@ -5,6 +5,7 @@
 //   └─────────────────────────┴──────┴──────┴────────┴───────────────┴───────────┴─◄ shrinks ──┘
 //
 // Search indexes may need more than the block cache has, so the memtables shrink for them too.
+// They also shrink for the filters and indexes of tables, without which a lookup needs more reads.
 //
 // The budget never rejects an allocation, because each component limits its own size. Only the list
 // of tables cannot, with the filters and indexes of those that have an earlier format. So the
@@ -25,6 +26,11 @@ const SEARCH_SHARE = 1 / 3;
  * memory. Between the steps, the caches shrink.
  */
 const MEMTABLES_STEP_SHARE = 1 / 16;
+const MEMTABLES_STEPS_MAX = Math.floor(SEARCH_SHARE / MEMTABLES_STEP_SHARE);
+/** The memtables keep five eighths of their size, which costs a twentieth more compaction. */
+const METADATA_STEPS_MAX = 4;
+/** The size of a cache that holds one byte of metadata, with its garbage and the fewest blocks. */
+const CACHE_PER_METADATA = 1.2;
 
 /**
  * Fraction of the budget that each index outside the engine may use. Four such indexes leave a
@@ -55,8 +61,11 @@ export class MemoryBudget {
   readonly #cache: BlockCache;
   readonly #usage = new Map<string, number>();
   #usedBytes = 0;
-  /** The number of steps by which the memtables have shrunk. */
-  #memtableSteps = 0;
+  /** The number of steps by which the memtables have shrunk for search indexes, and for metadata. */
+  #searchSteps = 0;
+  #metadataSteps = 0;
+  /** The size of a cache that holds the metadata of the tables. */
+  #cacheBytesNeeded = 0;
   #hasWarned = false;
 
   constructor(totalBytes: number, cache: BlockCache) {
@@ -74,17 +83,19 @@ export class MemoryBudget {
     return Math.floor(this.totalBytes * SEARCH_SHARE);
   }
 
-  /** The limit that the search indexes impose on all memtables together, or Infinity. */
+  /** The limit that search indexes and metadata impose on all memtables together, or Infinity. */
   get memtablesBytesMax(): number {
-    if (this.#memtableSteps === 0) return Number.POSITIVE_INFINITY;
-    const share = MEMTABLES_SHARE - this.#memtableSteps * MEMTABLES_STEP_SHARE;
+    const steps = Math.min(this.#searchSteps + this.#metadataSteps, MEMTABLES_STEPS_MAX);
+    if (steps === 0) return Number.POSITIVE_INFINITY;
+    const share = MEMTABLES_SHARE - steps * MEMTABLES_STEP_SHARE;
     return this.totalBytes * share - (this.#usage.get('heap') ?? 0);
   }
 
   /** The maximum size of the part `page-cache`. It shrinks when other parts grow. */
   get hotPagesBytesMax(): number {
     const freeBytes = this.totalBytes - this.#usedBytes + (this.#usage.get('page-cache') ?? 0);
-    const sharedBytes = Math.min((freeBytes - SMALL_CACHE_BYTES) / 2, HOT_PAGES_BYTES_MAX);
+    const keptBytes = Math.max(SMALL_CACHE_BYTES, this.#cacheBytesNeeded);
+    const sharedBytes = Math.min((freeBytes - keptBytes) / 2, HOT_PAGES_BYTES_MAX);
     return Math.floor(Math.max(this.totalBytes * HOT_PAGES_SHARE_MIN, sharedBytes));
   }
 
@@ -105,11 +116,33 @@ export class MemoryBudget {
     const stepBytes = this.totalBytes * MEMTABLES_STEP_SHARE;
     const steps = Math.min(bytes, this.searchBytesMax) / stepBytes;
     // Growing back half a step late keeps an index near a boundary from resizing them repeatedly.
-    if (steps >= this.#memtableSteps + 1 || steps < this.#memtableSteps - 0.5) {
-      this.#memtableSteps = Math.floor(steps);
+    if (steps >= this.#searchSteps + 1 || steps < this.#searchSteps - 0.5) {
+      this.#searchSteps = Math.floor(steps);
       this.onMemtablesLimit?.();
     }
     this.setUsage('search', bytes);
+  }
+
+  /**
+   * Records the size of the filters and indexes that lookups need, and lowers `memtablesBytesMax`
+   * if the cache has no room for them. The cache grows when the memtables have shrunk.
+   */
+  setMetadataNeed(bytes: number): void {
+    if (!this.#cache.isDivided && this.#metadataSteps === 0) return;
+    this.#cacheBytesNeeded = CACHE_PER_METADATA * bytes;
+    // Hot keys and hot pages come and go, so they count with their limits.
+    const hotBytes = this.totalBytes * (INDEX_SHARE + HOT_PAGES_SHARE_MIN);
+    const fixedBytes = ['jobs', 'tables'].reduce(
+      (sum, part) => sum + (this.#usage.get(part) ?? 0),
+      0,
+    );
+    const roomBytes = this.totalBytes * (1 - MEMTABLES_SHARE) - hotBytes - fixedBytes;
+    const stepBytes = this.totalBytes * MEMTABLES_STEP_SHARE;
+    const steps = (this.#cacheBytesNeeded - Math.max(0, roomBytes)) / stepBytes;
+    if (steps > this.#metadataSteps || steps < this.#metadataSteps - 1.5) {
+      this.#metadataSteps = Math.max(0, Math.min(Math.ceil(steps), METADATA_STEPS_MAX));
+      this.#cache.extraBytes = this.#metadataSteps * stepBytes;
+    }
   }
 
   /** Counts the heap and the buffers of the job thread against the budget. */

@@ -67,9 +67,9 @@ export class ReadQueue {
   #queued: QueuedRead[] = [];
   #queuedFrom = 0;
   /** All reads that have started, oldest first. */
-  readonly #inFlight = new Set<QueuedRead>();
+  #inFlight = new Set<QueuedRead>();
   /** The reads that the kernel is fetching into the page cache, oldest first. */
-  readonly #prefetched = new Set<QueuedRead>();
+  #prefetched = new Set<QueuedRead>();
   #poolCalls = 0;
   #isDirectAwaited = false;
   #isTickEndAwaited = false;
@@ -159,6 +159,9 @@ export class ReadQueue {
     this.#watch = undefined;
     this.#settledMs = this.#watchedMs;
     this.#watchedMs = performance.now();
+    // The discarded storage of an old set would keep ended reads alive until a full collection.
+    this.#inFlight = new Set(this.#inFlight);
+    this.#prefetched = new Set(this.#prefetched);
     for (const read of this.#inFlight) read.seenMs = Math.min(read.seenMs, this.#watchedMs);
     this.#advance(1);
   };

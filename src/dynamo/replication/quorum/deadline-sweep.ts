@@ -17,7 +17,7 @@ const SWEEP_INTERVAL_MS = 20;
 
 export class DeadlineSweep {
   readonly #clock: Clock;
-  readonly #waiting = new Set<PendingWrite>();
+  #waiting = new Set<PendingWrite>();
   #isSweeping = false;
 
   constructor(clock: Clock) {
@@ -50,5 +50,8 @@ export class DeadlineSweep {
       this.#waiting.delete(waiting);
       waiting.giveUp();
     }
+    // V8 links each discarded storage of a set to the next. Once the first is in the old generation,
+    // all later members survive until a full collection. A new set ends that chain.
+    this.#waiting = new Set(this.#waiting);
   }
 }

@@ -112,6 +112,8 @@ export class BlockCache {
   /** Hits and misses of the lookups of entries. Filters and indexes are not counted. */
   hits = 0;
   misses = 0;
+  /** The memory beyond its initial size that limitTo() may give the cache. */
+  extraBytes = 0;
 
   constructor(bytesMax: number) {
     const wanted = Math.max(SEGMENT_BYTES_MIN, bytesMax * SEGMENT_SHARE);
@@ -142,11 +144,13 @@ export class BlockCache {
   }
 
   /**
-   * Sets the size of the cache to at most `bytes`, and never above its initial size. Frees the
-   * oldest segments if necessary; views of their blocks stay valid.
+   * Sets the size of the cache to at most `bytes`, and never above its initial size plus
+   * `extraBytes`. Frees the oldest segments if necessary; views of their blocks stay valid.
    */
   limitTo(bytes: number): void {
-    const segments = Math.floor(Math.min(bytes, this.#bytesMax) / this.#segmentBytes);
+    const segments = Math.floor(
+      Math.min(bytes, this.#bytesMax + this.extraBytes) / this.#segmentBytes,
+    );
     this.#segmentsMax = Math.max(0, Math.min(segments, SEGMENTS_MAX));
     const left = Math.ceil(this.#segmentsMax * BLOCKS_SHARE_MIN);
     const isDivided = this.#segmentsMax >= DIVIDED_SEGMENTS_MIN;

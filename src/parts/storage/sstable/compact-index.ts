@@ -81,12 +81,14 @@ export function findInCompactIndex(
   let matched = 0;
   for (let at = from, end = from + indexBytes; at < end; ) {
     let gap = 0;
-    if (bytes[at] === GAP) {
-      gap = readVarint(bytes, at + 1);
+    let code = bytes[at++] as number;
+    let difference = ((code - 1) >> 1) ^ -((code - 1) & 1);
+    if (code === GAP || code >= 0x80) {
+      if (code === GAP) gap = readVarint(bytes, at);
+      code = readVarint(bytes, code === GAP ? varintEnd : at - 1);
       at = varintEnd;
+      difference = code % 2 === 1 ? (code - 1) / 2 : -code / 2;
     }
-    const code = readVarint(bytes, at) - 1;
-    at = varintEnd;
     const head = bytes[at++] as number;
     let dropped = head >>> 4;
     let added = head & 15;
@@ -113,7 +115,7 @@ export function findInCompactIndex(
     }
     at += added;
     offset += length + gap;
-    length += (code & 1) === 0 ? code / 2 : -(code + 1) / 2;
+    length += difference;
   }
   extent.offset = offset;
   extent.length = length;

@@ -223,6 +223,8 @@ export class TablePieces {
     const isShared = kind === COMPACT_INDEX && !(payload instanceof Error);
     const result = isShared ? Buffer.from(payload) : payload;
     for (const listener of listeners) listener(result);
+    // Discarded storage of the map may keep this array until a full garbage collection.
+    listeners.length = 0;
   }
 
   /** Checks a piece that has arrived, and adds it to the cache. Returns it or CORRUPTION. */

@@ -14,13 +14,14 @@ import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { type ImmutableFile, OpenFiles } from '../files/open-files.ts';
 import {
   type EntryKind,
+  hasEarlierFormat,
   StoredSpan,
   type TableEntry,
   type TableFile,
   type TableKey,
   tableName,
 } from '../table-entry.ts';
-import { entriesOf, findInBlock, peekInBlock } from './block.ts';
+import { BLOCK_BYTES, entriesOf, findInBlock, peekInBlock } from './block.ts';
 import type { BlockCache } from './block-cache.ts';
 import { BlockIndex, INDEX_BLOCKS } from './block-index.ts';
 import { mayContain } from './filter.ts';
@@ -83,6 +84,7 @@ const OBJECT_BYTES = 1600;
 const VALUE_USE_BYTES = 56;
 /** The usual size of a compact index in the cache. */
 const COMPACT_INDEX_BYTES = 8 * INDEX_BLOCKS;
+const FILTER_BYTES_PER_KEY = 1.4;
 /** Beyond this share of absent keys, a lookup reads a filter even if the cache cannot keep it. */
 const MOSTLY_ABSENT_SHARE = 15 / 16;
 /** The weight of one lookup in that share. */
@@ -119,6 +121,8 @@ export class Table {
   #filterFalsePositives = 0;
   /** The moving average of the share of lookups whose key the table lacks. */
   #absentShare = 0;
+  /** Number of indexes, or 0 before the directory has been read. */
+  #indexCount = 0;
 
   /** The first read checks that the file matches `info`. */
   constructor(
@@ -157,8 +161,9 @@ export class Table {
     const pieces = await this.open();
     const { cache } = this.#resources;
     const { converted, filterBytes, filters, filtersOffset } = pieces.outline;
-    if (converted !== undefined || !cache.hasRoomForMetadata(0)) return;
+    if (converted !== undefined || !cache.isDivided) return;
     const directory = await readDirectory(pieces);
+    this.#indexCount = directory.count;
     const indexBytes = directory.count * COMPACT_INDEX_BYTES;
     const indexCount = cache.hasRoomForMetadata(indexBytes) ? directory.count : 0;
     const filterCount = cache.hasRoomForMetadata(indexBytes + filters * filterBytes) ? filters : 0;
@@ -297,6 +302,15 @@ export class Table {
     const convertedBytes = converted?.reduce((sum, { length }) => sum + length, 0) ?? 0;
     const infoBytes = firstKey.length + lastKey.length + VALUE_USE_BYTES * values.length;
     return OBJECT_BYTES + infoBytes + convertedBytes;
+  }
+
+  /** Estimated size in the cache of the pieces, other than blocks, that lookups cannot do without. */
+  metadataBytes(isOldest: boolean): number {
+    const { bytes, entries } = this.info;
+    if (hasEarlierFormat(this.info)) return 0;
+    // A compressed table has more blocks than its size suggests. Its directory shows how many.
+    const indexes = this.#indexCount || bytes / (BLOCK_BYTES * INDEX_BLOCKS);
+    return indexes * COMPACT_INDEX_BYTES + (isOldest ? 0 : entries * FILTER_BYTES_PER_KEY);
   }
 
   /** Waits for reads that are in flight, closes the file and removes its pieces from the cache. */

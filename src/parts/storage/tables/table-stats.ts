@@ -27,3 +27,13 @@ export function tableMemoryOf(set: TableSet): number {
   for (const { content } of set.all) if (!(content instanceof Error)) bytes += content.memoryBytes;
   return bytes;
 }
+
+/** Returns the estimated size of the filters and indexes that lookups need in the cache. */
+export function metadataBytesOf({ levels, sound }: TableSet): number {
+  const oldestLevel = levels.at(-1)?.[0]?.info.level;
+  let bytes = 0;
+  for (const { content, info } of sound) {
+    if (!(content instanceof Error)) bytes += content.metadataBytes(info.level === oldestLevel);
+  }
+  return bytes;
+}
