@@ -4,12 +4,13 @@
 import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { TABLE_KEY_PREFIX_BYTES } from '../../../parts/storage/engine.ts';
-import { type Actor, compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
+import { type Actor, compareDots, type Dot, isSameDot, nodeNumberOf } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { mergeLinearizable } from '../../causality/linearizable-merge.ts';
 import { decodeObject, encodeObject, readVersion } from '../../causality/object-format.ts';
 import { isReplacedBy, PlainObject } from '../../causality/plain-object.ts';
 import { deadFrom } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import { mergeStored } from '../../crdt/active-merge.ts';
 import {
   marksOfKey,
@@ -30,8 +31,10 @@ export interface SendRules {
 
 /**
  * Returns a function that merges an object into the absent key of the receiver, as the receiver
- * would. It points `object` at the result, or returns false if a purge or a flush has made the
- * object obsolete there.
+ * would. It points `object` at the result, or returns false if the watermark covers any of the
+ * object's values or elements. They are obsolete if the key is absent, but may be live if the
+ * receiver has the key, which the result would then erase. The comparison that follows a transfer
+ * brings the rest of such an object.
  */
 export function mergeWithAbsent({ isLinearizable, watermarks }: SendRules) {
   const bySlot = new Map(watermarks.map(({ slot, watermark }) => [slot as number, watermark]));
@@ -50,10 +53,17 @@ export function mergeWithAbsent({ isLinearizable, watermarks }: SendRules) {
     if (isPlain && isReplacedBy(absent, plain)) return true;
     const theirs = decodeObject(object.view());
     const merged = merge({ context, siblings: [] }, theirs);
-    if (merged.siblings.length === 0) return false;
+    if (merged.siblings.length === 0 || !hasAllValues(merged, theirs)) return false;
     if (merged !== theirs) object.pointAt(encodeObject(merged));
     return true;
   };
+}
+
+function hasAllValues(merged: StoredObject, { siblings }: StoredObject): boolean {
+  return siblings.every(({ dot, table, value }) => {
+    const kept = merged.siblings.find((each) => isSameDot(each.dot, dot));
+    return kept !== undefined && kept.table === table && kept.value.equals(value);
+  });
 }
 
 export interface ReceiveRules {
