@@ -9,10 +9,9 @@
 // After each round, the replicas converge. Then the values on all
 // disks must be equal (replicas.ts), and each read must agree with a model (key-model.ts, locks.ts).
 
-import type { Host } from '../../src/base/host/host.ts';
 import { ACTIVE_ACTIVE } from '../../src/dynamo/protocol/keyspace.ts';
 import type { CommandSet } from '../../src/server/resp/connection/pipeline.ts';
-import { TINY_STORAGE } from '../cluster/cluster.ts';
+import { type ClusterOptions, TINY_STORAGE } from '../cluster/cluster.ts';
 import { RedisDataCenters } from '../cluster/data-centers.ts';
 import { type Layout, parseLayout } from '../data-centers/plan.ts';
 import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
@@ -26,14 +25,14 @@ import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { History } from '../oracles/history.ts';
 import { Findings } from '../routine/findings.ts';
 import { Coverage } from '../runs/coverage.ts';
-import { compareAll, deliverHints, waitForPurge, waitForRecovery } from '../runs/recovery.ts';
+import { compareAll, deliverHints, waitForRecovery } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
 import { EXCLUDED, waitUntilRebuilt } from '../runs/serial-run.ts';
 import { type LogLine, printLogLine } from '../world/sim-machine.ts';
 import { SimRandom } from '../world/sim-random.ts';
 import type { Exchange } from './connection.ts';
 import { describeRequest, type Round, type Rule } from './history.ts';
-import { findUnequalReplicas } from './replicas.ts';
+import { findUnequalReplicas, findUnpurgedKeys } from './replicas.ts';
 import { ActiveActiveWorkload } from './workload.ts';
 
 type RoundKind = 'cut' | 'faults' | 'deletes';
@@ -49,9 +48,8 @@ export interface ActiveActiveChoices {
 }
 
 /** How a canary breaks the cluster. */
-export interface Defect {
+export interface Defect extends Pick<ClusterOptions, 'purgePauseMs' | 'saboteur'> {
   readonly commands?: CommandSet;
-  readonly saboteur?: (host: Host, name: string) => Host;
 }
 
 export interface ActiveActiveReport extends Report {
@@ -96,7 +94,7 @@ class ActiveActiveRun {
   #roundCount = 0;
   #areClocksRight = true;
 
-  constructor(seed: number, choices: ActiveActiveChoices, { commands, saboteur }: Defect) {
+  constructor(seed: number, choices: ActiveActiveChoices, { commands, ...defect }: Defect) {
     const random = new SimRandom(seed).fork('plan');
     const drawnLayout = random.pick(LAYOUTS);
     const layout = choices.layout ?? drawnLayout;
@@ -118,7 +116,7 @@ class ActiveActiveRun {
       storage: random.chance(TINY_STORAGE_CHANCE) ? { ...TINY_STORAGE, sealedMax: 6 } : {},
       antiEntropyMs: 3_000,
       cluster: {
-        saboteur,
+        ...defect,
         server: { commands },
         balancesLeaders: true,
         onEnd: (node, name) => {
@@ -212,7 +210,9 @@ class ActiveActiveRun {
 
   async #playDeletes(): Promise<void> {
     await this.#sim.world.settle(this.#workload.deleteAll(this.#beginRound(), this.#sites));
-    await waitForPurge(this.#nodes);
+    for (const text of await findUnpurgedKeys(this.#sim.cluster, this.#workload.keys)) {
+      this.#findings.add('not purged', text);
+    }
   }
 
   async #cutRandomly(endMs: number): Promise<void> {

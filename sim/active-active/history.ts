@@ -13,6 +13,7 @@ export type Rule =
   | 'wrong winner'
   | 'unknown value'
   | 'unequal replicas'
+  | 'not purged'
   | 'two holders'
   | 'erased lock'
   | 'not served';

@@ -125,7 +125,7 @@ export class KeyCommands {
   #write(element: string): Operation {
     const { key, type } = this;
     const number = String(++this.#lastValue);
-    const value = type === 'set' ? 'member' : number;
+    const value = type === 'set' ? 'member' : type === 'string' ? `text-${number}` : number;
     const commands: Partial<Record<KeyType, Word[]>> = {
       hash: ['HSET', key, element, value],
       set: ['SADD', key, element],

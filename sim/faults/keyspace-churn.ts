@@ -55,7 +55,9 @@ export class KeyspaceChurn {
   restore(): boolean {
     if (this.#pending > 0) return false;
     const { configured, definitions = [] } = this.#dependencies.cluster.topology;
-    const other = configured.find(({ isDropped, n }) => !isDropped && n !== USUAL_COPIES);
+    const other = configured.find(({ copies, isDropped, n }) => {
+      return !isDropped && copies === undefined && n !== USUAL_COPIES;
+    });
     if (configured.some(({ name }) => name === SCRATCH.name)) this.#drop();
     else if (other !== undefined) this.#setCopies(other.name, USUAL_COPIES);
     return this.#pending === 0 && definitions.every(({ erasing }) => erasing === undefined);
