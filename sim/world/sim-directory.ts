@@ -23,7 +23,7 @@ export interface DiskLatencies {
   readonly readMs: number;
   /** Fraction of reads that are served from memory without waiting. */
   readonly memoryShare: number;
-  /** Number of reads of readLater() that the device serves at once. There is no limit by default. */
+  /** Number of reads of readLater() that the device serves at once; unlimited by default. */
   readonly readsAtOnce?: number;
   readonly appendMs: number;
   readonly syncMs: number;

@@ -1,4 +1,4 @@
-// The filters of small values do not fit into the memory, and a lookup must do without some of them.
+// The filters of small values do not fit into the memory, so lookups must do without some.
 
 import { test } from 'node:test';
 import { checkOneReadPerLookup } from '../../../test/support/storage/large-store.ts';

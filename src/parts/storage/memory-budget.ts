@@ -61,7 +61,7 @@ export class MemoryBudget {
   readonly #cache: BlockCache;
   readonly #usage = new Map<string, number>();
   #usedBytes = 0;
-  /** The number of steps by which the memtables have shrunk for search indexes, and for metadata. */
+  /** The steps by which the memtables have shrunk for search indexes, and for metadata. */
   #searchSteps = 0;
   #metadataSteps = 0;
   /** The size of a cache that holds the metadata of the tables. */

@@ -20,7 +20,7 @@ import { DEFAULT_RESP_LIMITS } from '../../redis/sessions/limits.ts';
 const PROCESS_FILES = 64;
 /** The files that the engine has open for its log and its jobs, apart from those for reads. */
 const WRITTEN_FILES_MAX = 128;
-/** Data files may take this share of the limit, or all but the files of a full connection budget. */
+/** Data files may take this share of the limit, or all that a full connection budget leaves. */
 const DATA_SHARE = 1 / 4;
 const FULL_BUDGET_FILES = 16_384;
 /** Two channels in each direction, and one connection that is being replaced or probed. */

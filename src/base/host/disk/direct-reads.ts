@@ -4,11 +4,11 @@
 //
 // Files must be open with O_DIRECT. The reads have RWF_NOWAIT, so the kernel refuses a read instead
 // of blocking the caller. No error is reported: the caller repeats a read that has not delivered
-// all its bytes in the ordinary way (read-queue.ts).
+// all its bytes in the ordinary way (read-queue.ts). The kernel's iocb and io_event are:
 //
 //   request   data u64 · key u32 · read flags u32 · operation u16 · priority u16 · descriptor u32 ·
-//             buffer u64 · length u64 · offset u64 · 0 u64 · flags u32 · eventfd u32   (struct iocb)
-//   event     data u64 · request u64 · result i64 · 0 i64                          (struct io_event)
+//             buffer u64 · length u64 · offset u64 · 0 u64 · flags u32 · eventfd u32
+//   event     data u64 · request u64 · result i64 · 0 i64
 
 import { closeSync, constants, read } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
@@ -16,7 +16,7 @@ import { loadFfi } from './ffi.ts';
 
 /** A read that does not fit into a buffer with its alignment is not direct. */
 const BUFFER_BYTES = 32 * 1024;
-/** The sector sizes of devices. The first read that a device rejects switches to the larger size. */
+/** The sector sizes of devices. The larger size applies once a device has rejected a read. */
 const SMALL_SECTOR_BYTES = 512;
 const LARGE_SECTOR_BYTES = 4096;
 /** After this many reads in a row that the system has rejected, no more are tried. */
@@ -102,7 +102,7 @@ export function openAioContext(readsMax: number): AioContext | undefined {
   };
 }
 
-/** Opens the file of a descriptor again, for direct reads. Resolves with undefined if that fails. */
+/** Opens the file of a descriptor again, for direct reads. Resolves with undefined on failure. */
 export function openDirect(fd: number): Promise<FileHandle | undefined> {
   // Unlike the name of the file, this path cannot have been given to another file.
   const flags = constants.O_RDONLY | constants.O_DIRECT;

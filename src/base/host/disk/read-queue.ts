@@ -28,7 +28,7 @@ export interface QueuedFile {
   isCached(offset: number, length: number): boolean;
   /** Fills `into` if all of its bytes are in the page cache. */
   readCached(into: Buffer, offset: number): boolean;
-  /** Returns the descriptor for a direct read, or undefined if the page cache should get the bytes. */
+  /** Returns the descriptor for a direct read, or undefined to read through the page cache. */
   takeDirectDescriptor(offset: number): number | undefined;
   /** Reads on the thread pool. */
   read(offset: number, length: number): Promise<Buffer>;

@@ -50,8 +50,8 @@ export class DeadlineSweep {
       this.#waiting.delete(waiting);
       waiting.giveUp();
     }
-    // V8 links each discarded storage of a set to the next. Once the first is in the old generation,
-    // all later members survive until a full collection. A new set ends that chain.
+    // V8 links each discarded storage of a set to the next. Once the first is in the old
+    // generation, all later members survive until a full collection. A new set ends that chain.
     this.#waiting = new Set(this.#waiting);
   }
 }

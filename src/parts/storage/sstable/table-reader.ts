@@ -304,7 +304,7 @@ export class Table {
     return OBJECT_BYTES + infoBytes + convertedBytes;
   }
 
-  /** Estimated size in the cache of the pieces, other than blocks, that lookups cannot do without. */
+  /** Estimated size in the cache of the filters and indexes that lookups cannot do without. */
   metadataBytes(isOldest: boolean): number {
     const { bytes, entries } = this.info;
     if (hasEarlierFormat(this.info)) return 0;

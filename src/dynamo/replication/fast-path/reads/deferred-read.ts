@@ -72,7 +72,7 @@ export class DeferredRead implements PendingWrite {
     return this.read;
   }
 
-  /** Called after the deadline. A read that only queues for a healthy disk gets a later deadline. */
+  /** Called after the deadline. A read that only queues for a healthy disk gets more time. */
   giveUp(): void {
     const { context, coordinator } = this.#dependencies;
     if (isOnlyQueued(context, this.#startMs)) {
