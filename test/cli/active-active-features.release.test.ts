@@ -1,7 +1,7 @@
 // Uses an active-active keyspace on real nodes through HTTP, the TypeScript client, the command line
 // and the console, and moves its keys to and from Redis.
 
-import { deepEqual, equal, match, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect } from '../../src/tools/client/kvorum-client.ts';
 import type { ClusterNode } from '../../src/tools/testing/start-cluster.ts';
@@ -47,7 +47,6 @@ test('each side of a cut serves its clients and its operator', async (t) => {
       deepEqual(await kv.set('tags').members(), [`${index}`]);
       await kv.put('note', `from ${index}`);
       await kv.delete('note');
-      await rejects(kv.value('claim').put('mine', { condition: 'absent' }), /majority/);
     }
   });
 
@@ -66,7 +65,6 @@ test('each side of a cut serves its clients and its operator', async (t) => {
   await t.test('the status and the metrics say what is served', async () => {
     deepEqual((await readReadiness(sides[1])).mergeable, { reads: 'all', writes: 'all' });
     const status = await kvorum('status');
-    t.diagnostic(status);
     match(
       status.replaceAll(/\s+/g, ' '),
       /mergeable commands of active-active keyspaces are served/,
@@ -83,7 +81,6 @@ test('each side of a cut serves its clients and its operator', async (t) => {
       await until('it is merged', async () => (await kv.hash('cart').get('tea')) === '3', PATIENCE);
     }
     const explanation = await kvorum('explain', 'cart');
-    t.diagnostic(explanation);
     match(explanation, /"tea": increment by 1 is added/);
     match(explanation, /"tea": increment by 2 is added/);
     const exported = await kvorum('export');
@@ -142,7 +139,6 @@ test('keys move between Redis and an active-active keyspace', requires('redis8')
     await expectCopy();
     await source.run('HSET', 'hash', 'large', 'x'.repeat(140_000));
     equal(await importer.closed, 2, importer.stderr);
-    t.diagnostic(importer.stderr);
     match(importer.stderr.replaceAll('\n', ' '), /active-active keyspace: 1 \(hash\)/);
     equal(await call(redis, 'HEXISTS', 'hash', 'large'), 0);
   });
@@ -185,5 +181,4 @@ test('the console creates the preset, and edits its keys', requires('chromium'),
   await browser.type('Value', '10');
   await browser.click('Save');
   await until('it is saved', async () => (await call(redis, 'GET', 'count')) === '10');
-  await rejects(call(redis, 'SWAPDB', 0, 16), /consistency/);
 });

@@ -40,7 +40,7 @@ export const IS_ALIVE = new PeerCall('is-alive', { request: VARINT, response: BO
 
 type ExpiryReports = Pick<
   ExpiryNotifier,
-  'countNeededReports' | 'expectsExpiry' | 'isNeededWithin' | 'reportDue'
+  'countNeededReports' | 'countsReportOf' | 'expectsExpiry' | 'isNeededWithin' | 'reportDue'
 >;
 
 interface NodeDependencies {

@@ -1,8 +1,11 @@
 // Tests the features of a node on the keys of an active-active keyspace, which both sides of a cut
-// have written. Flushes, losses and eviction are in active-active.release.test.ts.
+// have written. The slower tests are in active-active.release.test.ts.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { ACTIVE_ACTIVE_RELEASE } from '../../../../src/base/release.ts';
+import { decodeParts } from '../../../../src/cluster/keyspace/restore/restorer.ts';
+import { findReleaseOfPart } from '../../../../src/tools/admin/backup/needed-release.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
 import { readinessOf } from '../../../../src/server/reports/readiness.ts';
 import { requestKindsOf } from '../../../cluster/data-centers.ts';
@@ -86,6 +89,8 @@ test('the status, the feed, an index, counts and a backup follow a cut and its m
 
   await t.test('a restore reverts later writes, and later increments add to it', async () => {
     const [saved = []] = (await takeBackup()).values();
+    const releases = saved.flatMap(decodeParts).map((part) => findReleaseOfPart(part));
+    equal(Math.min(...releases), ACTIVE_ACTIVE_RELEASE);
     await sim.run(WEST, 'HINCRBY cart tea 9', 'HSET cart new 1', 'INCR visits');
     await sim.run(EAST, 'DEL tags', 'ZREM scores ada', 'SADD {cart}created a');
     await world.runFor(100);

@@ -1,7 +1,9 @@
-// Tests flushes, the loss of a data center and eviction in an active-active keyspace.
+// Tests flushes, swaps, moves, the loss of a data center and eviction in an active-active keyspace.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
+import { ACTIVE_ACTIVE, DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
 import { EAST, MERGED, MergeScenario, WEST } from '../../../scenarios/test-merge-scenario.ts';
 
 test('FLUSHDB removes the earlier elements of keys that are being written', async () => {
@@ -61,4 +63,47 @@ test('both sides of a cut evict, and their keys stay whole', async () => {
   ok(keys.length >= 10 && keys.length <= 40, String(keys.length));
   await sim.expect(WEST, { 'KEYS *': keys, DBSIZE: keys.length });
   for (const key of keys) ok([2, 4].includes(Number(await sim.run(WEST, `HLEN ${key}`))));
+});
+
+test('the keys of swapped databases go on merging', async () => {
+  const first = { ...DEFAULT_KEYSPACE, ...ACTIVE_ACTIVE, n: 6, copies: { east: 3, west: 3 } };
+  const keyspaces = [first, { ...first, name: 'second', number: 2 as KeyspaceNumber }];
+  const sim = await MergeScenario.begin({ cluster: { keyspaces } });
+  await sim.writeOnBothSides();
+  await sim.heal();
+  await sim.run(WEST, 'SWAPDB 0 2');
+  await sim.expect(EAST, { DBSIZE: 0 });
+  const sendToSwapped = async (name: string, ...words: string[]) => {
+    const sending = sim.cluster.connect(name).sendTogether([['SELECT', 2], words]);
+    return (await sim.world.settle(sending))[1];
+  };
+  await sim.cut();
+  for (const name of [EAST, WEST]) equal(await sendToSwapped(name, 'INCR', 'visits'), 4);
+  await sim.heal();
+  equal(await sendToSwapped(EAST, 'GET', 'visits'), '5');
+});
+
+test('slots move to a new member while both sides add to their keys', async () => {
+  const sim = await MergeScenario.begin();
+  const keys = Array.from({ length: 24 }, (_, at) => `count${at}`);
+  let isMoving = true;
+  const writers = [EAST, WEST].map(async (name) => {
+    const client = sim.cluster.connect(name);
+    let rounds = 0;
+    for (; isMoving; rounds++) {
+      const replies = await client.sendTogether(keys.map((key) => ['HINCRBY', key, 'sum', 1]));
+      deepEqual(replies.filter((reply) => typeof reply !== 'number'), []);
+      await sim.world.sleep(100);
+    }
+    return rounds;
+  });
+  ok(await sim.world.settle(sim.cluster.join('n7', { dataCenter: 'west' })));
+  await sim.world.pollUntil(() => sim.node('n7').topology.slotCounts.at(-1)! > 0, 60_000);
+  await sim.finishMigrations();
+  isMoving = false;
+  const [east = 0, west = 0] = await sim.world.settle(Promise.all(writers));
+  await sim.converge();
+  for (const name of [EAST, 'n7']) {
+    for (const key of keys) equal(await sim.run(name, `HGET ${key} sum`), String(east + west));
+  }
 });

@@ -351,7 +351,7 @@ function groupIntoRanges(parts: readonly SlotPart[]): SlotPart[][] {
   return ranges;
 }
 
-function decodeParts(bytes: Buffer): SlotPart[] {
+export function decodeParts(bytes: Buffer): SlotPart[] {
   const reader = new ByteReader(bytes);
   const parts: SlotPart[] = [];
   while (reader.left > 0) parts.push(readPart(reader));

@@ -8,7 +8,8 @@ const CHANNEL = Buffer.from('__keyevent@0__:expired');
 
 function createTally() {
   const state = { nowMs: 0, losses: 0 };
-  const servers = { expiries: { countNeededReports: () => 2 } } as unknown as ServerLink;
+  const reports = { countNeededReports: () => 2, countsReportOf: () => true };
+  const servers = { expiries: reports } as unknown as ServerLink;
   const clock = { monotonicMs: () => state.nowMs };
   return { state, expiries: new ReportedExpiries({ clock, servers }, () => state.losses++) };
 }

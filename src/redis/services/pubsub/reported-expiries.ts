@@ -50,6 +50,11 @@ export class ReportedExpiries {
   add(report: Publication): Publication | undefined {
     const [reported] = report.ranks;
     if (reported === undefined) return report;
+    const { expiries } = this.#dependencies.servers;
+    const slotId = slotIdOf(reported.keyId);
+    if (report.expiry && expiries?.countsReportOf(slotId, report.expiry.reporter) === false) {
+      return undefined;
+    }
     this.#forgetOldReports();
     const name = nameOf(report, reported);
     if (this.#recent.delivered.has(name) || this.#earlier.delivered.has(name)) return undefined;
@@ -59,8 +64,7 @@ export class ReportedExpiries {
     const expired = isLower ? known.expired : reported;
     if (report.expiry !== undefined) {
       const reporters = [...new Set(known?.reporters).add(report.expiry.reporter)];
-      const { expiries } = this.#dependencies.servers;
-      if (reporters.length < (expiries?.countNeededReports(slotIdOf(expired.keyId)) ?? 1)) {
+      if (reporters.length < (expiries?.countNeededReports(slotId) ?? 1)) {
         this.#recent.tallies.set(name, { reporters, expired });
         return undefined;
       }

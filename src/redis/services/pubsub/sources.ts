@@ -251,19 +251,23 @@ export class Sources {
 
   /** Reports the topics of an unreachable sender as lost, except for those that stay in doubt. */
   #noteUnreachable(source: Source, topics: Topics): void {
-    const { keyspaces } = this.#servers;
-    const merging = keyspaces.filter((each) => each.isActiveActive).map(databaseOf);
-    if (merging.length === 0 || this.#servers.findFarDataCenter(source.node) === undefined) {
-      this.#listener.onLoss(topics, UNREACHABLE);
-      return;
-    }
-    const parts = splitByDatabase(topics, keyspaces.map(databaseOf));
-    const { doubtful = [], lost = [] } = Object.groupBy(parts, (topic) => {
-      return merging.includes(findDatabase(topic) ?? -1) ? 'doubtful' : 'lost';
-    });
-    this.#listener.onLoss(lost, UNREACHABLE);
+    const isNear = this.#servers.findFarDataCenter(source.node) === undefined;
+    const { merging, ordered } = this.#classify(topics);
+    this.#listener.onLoss(isNear ? topics : ordered, UNREACHABLE);
+    if (isNear || merging.length === 0) return;
     const sinceMs = source.doubt?.sinceMs ?? this.#clock.monotonicMs();
-    source.doubt = { topics: addTopics(source.doubt?.topics ?? NO_TOPICS, doubtful), sinceMs };
+    source.doubt = { topics: addTopics(source.doubt?.topics ?? NO_TOPICS, merging), sinceMs };
+  }
+
+  /** Separates the events of active-active keyspaces from the other topics. */
+  #classify(topics: Topics): { readonly merging: Topics; readonly ordered: Topics } {
+    const { keyspaces } = this.#servers;
+    const databases = keyspaces.filter((each) => each.isActiveActive).map(databaseOf);
+    const parts = databases.length > 0 ? splitByDatabase(topics, keyspaces.map(databaseOf)) : topics;
+    const { merging = [], ordered = [] } = Object.groupBy(parts, (topic) => {
+      return databases.includes(findDatabase(topic) ?? -1) ? 'merging' : 'ordered';
+    });
+    return { merging, ordered };
   }
 
   #reportDoubt(source: Source): void {
@@ -403,8 +407,10 @@ export class Sources {
   #checkMajority(): void {
     const minority = this.#separations.check(this.#clock.monotonicMs());
     if (minority === undefined) return;
-    // Even the expiries of this node's own data center need the reports of half of the replicas.
-    const topics = minority === 'everywhere' ? ALL_TOPICS : this.#listener.expiryTopics;
+    // Even the expiries of this node's own data center need the reports of half of the replicas,
+    // except in active-active keyspaces.
+    const expiries = this.#classify(this.#listener.expiryTopics).ordered;
+    const topics = minority === 'everywhere' ? ALL_TOPICS : expiries;
     this.#listener.onLoss(topics, 'this node reaches fewer than half of the members');
   }
 }

@@ -10,8 +10,9 @@ const DELAY_MS = 40;
 /** Long enough for the nodes to notice a failure, and for every guard to strike. */
 const SETTLE_MS = 25_000;
 
-async function start(classes: string) {
+async function start(classes: string, sites = { east: 3, west: 3 }) {
   const sim = new RedisDataCenters(1, {
+    sites,
     keyspace: ACTIVE_ACTIVE,
     link: { delayMs: DELAY_MS },
     gossip: 'wan',
@@ -59,8 +60,8 @@ test('events reach near subscribers at once, also when a cut begins and while it
   await expectAfter(SETTLE_MS, 'sadd,sadd,srem,expire', 'sadd,sadd,expire,srem');
 });
 
-test('each side of a cut reports an expiry once', async () => {
-  const sim = await start('Ex');
+test('each side of a cut reports its own expiries once, even a minority', async () => {
+  const sim = await start('Ex', { east: 3, west: 2 });
   const subscribers = [
     await subscribe(sim, 'n1', '__keyevent@0__:expired'),
     await subscribe(sim, 'n4', '__keyevent@0__:expired'),
@@ -68,14 +69,16 @@ test('each side of a cut reports an expiry once', async () => {
   await sim.send('n2', 'HSET', 'session', 'user', 'ada');
   await sim.send('n5', 'HSET', 'session', 'page', 'home');
   await sim.send('n2', 'PEXPIRE', 'session', 3_000);
+  await sim.send('n2', 'SET', 'extended', 1, 'PX', 3_200);
   await sim.world.runFor(2_000);
   sim.world.network.partition(sim.in('east'), sim.in('west'));
-  await sim.world.runFor(1_500);
-  deepEqual(subscribers.map(stateOf), ['session', 'session']);
+  await sim.send('n5', 'PERSIST', 'extended');
+  await sim.world.runFor(1_700);
+  deepEqual(subscribers.map(stateOf), ['session,extended', 'session']);
   await sim.world.runFor(SETTLE_MS);
   sim.world.network.healAll();
   await sim.world.runFor(SETTLE_MS);
-  deepEqual(subscribers.map(stateOf), ['session', 'session']);
+  deepEqual(subscribers.map(stateOf), ['session,extended', 'session']);
 });
 
 test('a far node that dies while it publishes events disconnects their subscribers', async () => {

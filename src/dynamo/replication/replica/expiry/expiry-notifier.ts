@@ -144,6 +144,10 @@ export class ExpiryNotifier {
     return this.#listDueSlots(withinMs).some((at) => this.#reporters.needsSelf(at));
   }
 
+  countsReportOf(slotId: number, reporter: number): boolean {
+    return this.#reporters.countsReportOf(slotAt(slotId), reporter);
+  }
+
   /** Returns how many replicas must report an expiry in the slot. */
   countNeededReports(slotId: number): number {
     return this.#reporters.countNeededReports(slotAt(slotId));

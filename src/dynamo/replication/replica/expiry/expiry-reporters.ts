@@ -5,6 +5,9 @@
 // extended the key's life. But a majority has such a write. So all replicas report, and the reports
 // of half of them prove the expiry. No replica has a duty that it must hand over, and no expiry
 // depends on a replica that is slow or stops.
+//
+// In an active-active keyspace, only a majority of its own data center has such a write. So a node
+// relies on the near replicas alone, and a key that has expired only far away causes no event.
 
 import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
@@ -34,15 +37,45 @@ export class ExpiryReporters {
     const view = this.#view;
     const keyspace = this.#findKeyspace(at);
     if (keyspace === undefined || !this.includesSelf(at)) return false;
-    const others = this.#listFitPrimaries(keyspace, at).filter((each) => each !== view.self);
-    return others.length < quorumOf(keyspace);
+    const { fit, quorum } = this.#findWitnesses(keyspace, at);
+    return fit.filter((each) => each !== view.self).length < quorum;
+  }
+
+  /** Whether this node counts the reports of the node with this number. */
+  countsReportOf(at: SlotAt, reporter: number): boolean {
+    const view = this.#view;
+    const keyspace = this.#findKeyspace(at);
+    if (keyspace === undefined || this.#listNearWitnesses(keyspace, at).length === 0) return true;
+    const member = view.memberNumbered(reporter);
+    return member !== undefined && this.#isNear(member);
   }
 
   /** Returns how many reports make an event. Fewer suffice if fewer replicas can report. */
   countNeededReports(at: SlotAt): number {
     const keyspace = this.#findKeyspace(at);
     if (keyspace === undefined) return 1;
-    return Math.max(1, Math.min(quorumOf(keyspace), this.#listFitPrimaries(keyspace, at).length));
+    const { fit, quorum } = this.#findWitnesses(keyspace, at);
+    return Math.max(1, Math.min(quorum, fit.length));
+  }
+
+  /** Returns the primaries whose reports this node can expect, and how many prove an expiry. */
+  #findWitnesses(keyspace: Keyspace, at: SlotAt) {
+    const near = this.#listNearWitnesses(keyspace, at);
+    if (near.length === 0) {
+      return { fit: this.#listFitPrimaries(keyspace, at), quorum: quorumOf(keyspace.n) };
+    }
+    return { fit: near.filter((member) => this.#isFit(member, at)), quorum: quorumOf(near.length) };
+  }
+
+  /** Returns the primaries in this data center, if the keyspace is active-active. */
+  #listNearWitnesses(keyspace: Keyspace, at: SlotAt): MemberIndex[] {
+    if (!keyspace.isActiveActive) return [];
+    return this.#view.primaries(keyspace, at.slot).filter((member) => this.#isNear(member));
+  }
+
+  #isNear(member: MemberIndex): boolean {
+    const view = this.#view;
+    return view.dataCenterOf(member) === view.dataCenterOf(view.self);
   }
 
   #findKeyspace({ keyspace, slot }: SlotAt): Keyspace | undefined {
@@ -65,6 +98,6 @@ export class ExpiryReporters {
 }
 
 /** Returns the smallest number of replicas that includes a member of every majority. */
-function quorumOf({ n }: Keyspace): number {
-  return Math.ceil(n / 2);
+function quorumOf(replicaCount: number): number {
+  return Math.ceil(replicaCount / 2);
 }
