@@ -22,6 +22,7 @@ import { isProgress, progressAt } from './sstable/prefix-ranges.ts';
 import type { EntryBlocks } from './sstable/table-cursor.ts';
 import { isCorruption } from './storage-errors.ts';
 import {
+  compareTableKeys,
   engineKeyOf,
   POINTER,
   REMOVAL,
@@ -145,7 +146,7 @@ export class ScanMerge {
     for (;;) {
       const index = this.#smallest();
       const entry = this.#heads[index];
-      const isFinished = entry === undefined || Buffer.compare(entry.key, this.#to) >= 0;
+      const isFinished = entry === undefined || compareTableKeys(entry.key, this.#to) >= 0;
       const gap = this.#gap;
       if (gap !== undefined && (isFinished || Buffer.compare(entry.key, gap.firstKey) >= 0)) {
         return this.#cutShort(gap.error);
@@ -185,7 +186,7 @@ export class ScanMerge {
       const head = this.#heads[index];
       if (head === undefined) continue;
       const other = best < 0 ? undefined : this.#heads[best];
-      const order = other === undefined ? -1 : Buffer.compare(head.key, other.key);
+      const order = other === undefined ? -1 : compareTableKeys(head.key, other.key);
       if (order < 0 || (order === 0 && head.sequence > (other as TableEntry).sequence)) {
         best = index;
       }
@@ -201,7 +202,8 @@ export class ScanMerge {
     let waiting: Promise<unknown>[] | undefined;
     for (let index = 0; index < this.#heads.length; index++) {
       const head = this.#heads[index];
-      if (head === undefined || (head.key !== key && !head.key.equals(key))) continue;
+      if (head === undefined || (head.key !== key && compareTableKeys(head.key, key) !== 0))
+        continue;
       const moved = this.#advance(index);
       if (moved !== undefined) (waiting ??= []).push(moved);
     }

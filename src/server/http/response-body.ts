@@ -74,6 +74,20 @@ export async function sendPieces(
   return reply.type(type).send(Readable.from(all(), { objectMode: false }));
 }
 
+/**
+ * Sends a binary body that is complete, without joining its chunks in a copy. It empties the array,
+ * because the objects of a response outlive it, and would keep the chunks until a full collection.
+ */
+export function sendChunks(reply: FastifyReply, chunks: Buffer[]): FastifyReply {
+  if (reply.request.socket.destroyed) return reply.send();
+  const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+  reply.type('application/octet-stream').header('content-length', length);
+  function* drain(): Generator<Buffer> {
+    while (chunks.length > 0) yield chunks.shift() as Buffer;
+  }
+  return reply.send(Readable.from(drain()));
+}
+
 /** Joins pieces into chunks. Only the last chunk is shorter than CHUNK_BYTES. */
 async function* chunksOf(
   batches: ResponseBody['batches'],

@@ -41,3 +41,19 @@ test('the bodies read back unchanged, and damaged bodies get BAD_BYTES', () => {
   });
   checkBody(BACKUP_PORTION, { parts: [{ part, isDelta: true, source }], next: { slot, after } });
 });
+
+test('the chunks of a portion have its bytes, and do not copy large items', () => {
+  const source = { members: [0], isMerged: false };
+  const parts = [10, 50_000, 0, 9_000, 9_000].map((length, slot) => {
+    const head = { slot: slot as Slot, after: undefined, isLast: true, keys: 1, digest: NO_DIGEST };
+    return { part: { ...head, items: Buffer.alloc(length, slot) }, isDelta: false, source };
+  });
+  const portion = { parts, next: undefined };
+  const chunks = BACKUP_PORTION.encodeChunks(portion);
+  deepEqual(Buffer.concat(chunks), BACKUP_PORTION.encode(portion));
+  const isShared = ({ buffer }: Buffer) => parts.some(({ part }) => part.items.buffer === buffer);
+  deepEqual(
+    chunks.filter(isShared).map(({ length }) => length),
+    [50_000, 9_000, 9_000],
+  );
+});

@@ -1,7 +1,7 @@
 // The binary bodies of the HTTP requests with which `kvorum backup` reads a snapshot
 // (backup-portions.ts). The manifest of a backup keeps the cursor for the next backup.
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { asBuffer, ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
@@ -22,7 +22,7 @@ import {
   CHANGE_POSITION,
   type ChangePosition,
 } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
-import { encodedBytesMax, readPart, type SlotPart, writePart } from '../slot-reads/slot-part.ts';
+import { readPart, type SlotPart, writePart } from '../slot-reads/slot-part.ts';
 
 /** The copies from which a backup has the state of a slot. */
 export interface SlotSource {
@@ -78,9 +78,6 @@ export const NO_CURSOR: BackupCursor = { positions: [], sources: [] };
 export function nameSource({ members, isMerged }: SlotSource): string {
   return `${members.join()} ${isMerged}`;
 }
-
-/** Room for the next position of a portion. */
-const SPARE_BYTES = 1024;
 
 const FLAG = enumCodec<boolean>([false, true], 'flag');
 const SOURCE = record<SlotSource>({ members: list(VARINT), isMerged: FLAG });
@@ -148,16 +145,41 @@ export const BACKUP_PORTION = defineBody(
       record<{ slot: Slot; after: Buffer | undefined }>({ slot: SLOT, after: optional(BYTES) }),
     ),
   }),
-  ({ parts }) => parts.reduce((sum, { part }) => sum + encodedBytesMax(part), SPARE_BYTES),
 );
 
-/** An estimate of the size saves the copies of a buffer that grows. */
-function defineBody<Body>(codec: Codec<Body>, estimateBytes?: (body: Body) => number) {
+/** Bytes of this length or more cost less as a chunk of their own than as a copy. */
+const OWN_CHUNK_BYTES_MIN = 8 * 1024;
+
+/** A writer that keeps long runs of raw bytes where they are. */
+class ChunkWriter extends ByteWriter {
+  readonly #chunks: Buffer[] = [];
+
+  override raw(bytes: Uint8Array): void {
+    if (bytes.length < OWN_CHUNK_BYTES_MIN) {
+      super.raw(bytes);
+      return;
+    }
+    this.#chunks.push(this.copy(), asBuffer(bytes));
+    this.clear();
+  }
+
+  finish(): Buffer[] {
+    return [...this.#chunks, this.view()];
+  }
+}
+
+function defineBody<Body>(codec: Codec<Body>) {
   return {
     encode(body: Body): Buffer {
-      const w = new ByteWriter(estimateBytes?.(body));
+      const w = new ByteWriter();
       codec.write(w, body);
       return w.view();
+    },
+    /** Returns the result of encode() in chunks, which may be views of the body's buffers. */
+    encodeChunks(body: Body): Buffer[] {
+      const w = new ChunkWriter();
+      codec.write(w, body);
+      return w.finish();
     },
     /** Throws BAD_BYTES. */
     decode(bytes: Buffer): Body {

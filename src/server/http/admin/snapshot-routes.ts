@@ -13,6 +13,7 @@ import { SNAPSHOT_RENEWAL_MS } from '../../../cluster/keyspace/snapshot/snapshot
 import { SnapshotResponse } from '../../api/maintenance.ts';
 import { boolean, exactObject, integer, optional, text } from '../../api/schema.ts';
 import { badRequest } from '../problem.ts';
+import { sendChunks } from '../response-body.ts';
 import { BYTES, NO_KEYSPACE, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
 import {
@@ -158,7 +159,7 @@ export const SNAPSHOT_ROUTES = [
     problems: READ_PROBLEMS,
     async run({ node, params, bytes, reply }) {
       const portion = await node.snapshots.backupPortion(params, decodePortionRequest(bytes));
-      return reply.type('application/octet-stream').send(BACKUP_PORTION.encode(portion));
+      return sendChunks(reply, BACKUP_PORTION.encodeChunks(portion));
     },
   }),
 ];

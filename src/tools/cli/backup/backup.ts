@@ -11,6 +11,7 @@ import {
   LOCK_NAME_PREFIX,
   openNodeDisk,
 } from '../../../base/host/disk/node-disk.ts';
+import { governMainHeap } from '../../../base/host/heap-governor.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
 import {
@@ -91,6 +92,8 @@ export function defineBackup(command: Command): void {
       const schedule = parseSchedule(flags);
       const store = await openStore(location, flags);
       if (store instanceof DirectoryStore) runAsBackupOwner(store.location);
+      // V8 alone would mark the whole heap for every few megabytes of buffers.
+      governMainHeap();
       const job = new BackupJob(store, flags, schedule);
       try {
         await (schedule.everyMs === undefined ? job.run() : repeat(job, schedule.everyMs));
