@@ -20,7 +20,6 @@ import {
   BLIND_DELETE,
   COLLECTION,
   COUNTED_FORMAT,
-  COUNTED_ORIGIN_FORMAT,
   DERIVED,
   EXCLUSIVE,
   EXPIRES,
@@ -29,6 +28,7 @@ import {
   isCountedFormat,
   ORIGIN_FORMAT,
   SIBLING_BYTES_MIN,
+  TABLE_FORMAT,
   TIME_HIGH_MAX,
   TOMBSTONE,
 } from './object-format.ts';
@@ -84,6 +84,8 @@ export class PlainObject {
   isCollection = false;
   /** Whether a counter table follows the value. */
   isCounted = false;
+  /** Whether the table of an active-active key follows, which only readAnyFormat() accepts. */
+  hasTable = false;
   /** Whether the sibling stores an origin (origin.ts). */
   hasOrigins = false;
   /**
@@ -130,13 +132,19 @@ export class PlainObject {
 
   /** Like read(), but also accepts the head of a collection. */
   readAnyType(bytes: Buffer, from: number, length: number): boolean {
+    return this.readAnyFormat(bytes, from, length) && !this.hasTable;
+  }
+
+  /** Like readAnyType(), but also accepts an object with a table, for isReplacedBy() alone. */
+  readAnyFormat(bytes: Buffer, from: number, length: number): boolean {
     if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.length = length;
     if (length < ENTRIES_FROM) return false;
     const format = bytes[from] as number;
-    if (format < FORMAT || format > COUNTED_ORIGIN_FORMAT) return false;
+    if (format < FORMAT || format > TABLE_FORMAT) return false;
     this.isCounted = isCountedFormat(format);
+    this.hasTable = format === TABLE_FORMAT;
     this.hasOrigins = format >= ORIGIN_FORMAT;
     const end = from + length;
     return this.#readContext(end) && this.#readFacts(end) && this.#readValueLength(end);
@@ -169,6 +177,7 @@ export class PlainObject {
     this.time = 0;
     this.dotActor = CUT_ACTOR;
     this.isCounted = false;
+    this.hasTable = false;
     return true;
   }
 
@@ -285,13 +294,13 @@ export class PlainObject {
       this.originTime = this.time - distance;
       this.originNode = node;
     }
-    return count > 0 || this.isCollection;
+    return count > 0 || this.isCollection || this.hasTable;
   }
 
   #readValueLength(end: number): boolean {
     this.valueLength = this.isTombstone ? 0 : this.#varint(end);
     this.valueFrom = this.#at;
-    return this.isCounted
+    return this.isCounted || this.hasTable
       ? this.valueLength >= 0 && this.valueLength < end - this.#at
       : this.valueLength === end - this.#at;
   }

@@ -16,7 +16,7 @@ import { type Actor, actorOf } from '../causality/dot.ts';
 import { decodeTable, encodeTable } from '../causality/entry-table-format.ts';
 import { fromMillis } from '../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../causality/object-format.ts';
-import { PlainObject } from '../causality/plain-object.ts';
+import { isReplacedBy, PlainObject } from '../causality/plain-object.ts';
 import { LOG } from '../causality/position.ts';
 import { EMPTY_OBJECT } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
@@ -219,4 +219,43 @@ test('a mutated table is rejected by its decoder or by a merge, or else merges',
     readOrExpectedError(() => encodeObject(mergeStored(damaged, concurrent)), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(5_000));
+});
+
+test('an encoded object replaces a copy only if their merge has exactly its bytes', () => {
+  const step = fc.record({
+    at: fc.nat(2),
+    from: fc.nat(2),
+    kind: fc.constantFrom('fields', 'increment', 'string', 'delete', 'merge'),
+  });
+  const ours = new PlainObject();
+  const theirs = new PlainObject();
+  let replacedCount = 0;
+  const property = fc.property(fc.array(step, { minLength: 10, maxLength: 30 }), (steps) => {
+    const copies = [EAST, WEST, LOG].map((actor) => setFields(EMPTY_OBJECT, actor, { a: '1' }));
+    for (const { at, from, kind } of steps) {
+      const known = copies[at]!;
+      const actor = [EAST, WEST, LOG][at]!;
+      const isString = known.siblings[0]?.isCollection !== true && !known.siblings[0]?.isTombstone;
+      if (kind === 'merge') copies[at] = mergeStored(known, copies[from]!);
+      else if (kind === 'delete' || isString) copies[at] = write(known, actor, DELETE);
+      else if (kind === 'string') copies[at] = write(known, actor, { value: Buffer.from('x') });
+      else if (kind === 'fields') copies[at] = setFields(known, actor, { [from]: '2' });
+      else copies[at] = incrementFields(known, actor, { n: `${writeCount}` });
+      const incoming = encodeObject(copies[at]!);
+      for (const copy of [known, ...copies]) {
+        const stored = encodeObject(copy);
+        const areRead =
+          ours.readAnyFormat(stored, 0, stored.length) &&
+          theirs.readAnyFormat(incoming, 0, incoming.length);
+        if (!areRead || !isReplacedBy(ours, theirs)) continue;
+        deepEqual(encodeObject(mergeStored(copy, copies[at]!)), incoming);
+        const { valueFrom, valueLength } = theirs;
+        const value = incoming.subarray(valueFrom, valueFrom + valueLength);
+        deepEqual(value, copies[at]!.siblings[0]!.value);
+        if (theirs.hasTable && !stored.equals(incoming)) replacedCount += 1;
+      }
+    }
+  });
+  fc.assert(property, casesOf(50));
+  ok(replacedCount > 100, `only ${replacedCount} objects with tables have replaced a copy`);
 });

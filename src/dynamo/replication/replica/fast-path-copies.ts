@@ -2,7 +2,8 @@
 // encoded bytes and without allocating an object per key. It handles the common cases: copies with
 // one sibling, and absent keys. A write to any other in-memory copy is decoded and applied by
 // Replica, but is still part of its batch. The log applies its entries through merge(), which also
-// accepts the heads of collections. Replica.createFastPath() gives each user its own instance.
+// accepts the heads of collections, and objects with tables. Replica.createFastPath() gives each
+// user its own instance.
 
 import { ByteSpan, ByteWriter } from '../../../base/bytes.ts';
 import { type KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
@@ -120,11 +121,11 @@ export class FastPathCopies implements FoundCopy {
    * fast-path format. The copy of a large value lacks the bytes of the value; see addValue().
    */
   peek(key: KeySpan): 'found' | 'absent' | 'other' {
-    const peeked = this.#peekAnyType(key);
-    return peeked === 'found' && this.copy.isCollection ? 'other' : peeked;
+    const peeked = this.#peekAnyFormat(key);
+    return peeked === 'found' && (this.copy.isCollection || this.copy.hasTable) ? 'other' : peeked;
   }
 
-  #peekAnyType(key: KeySpan): 'found' | 'absent' | 'other' {
+  #peekAnyFormat(key: KeySpan): 'found' | 'absent' | 'other' {
     const found = this.#found;
     const peeked = this.#context.engine.peekPrefix(key, found);
     this.sequence = 0;
@@ -133,7 +134,7 @@ export class FastPathCopies implements FoundCopy {
     if (peeked === 'on-disk') return 'other';
     this.sequence = found.sequence;
     const { copy } = this;
-    return copy.readAnyType(found.bytes, found.from, found.length + found.omittedBytes)
+    return copy.readAnyFormat(found.bytes, found.from, found.length + found.omittedBytes)
       ? 'found'
       : 'other';
   }
@@ -214,7 +215,7 @@ export class FastPathCopies implements FoundCopy {
     const { actor } = this.#context;
     const before = this.#plainCopyOf(key);
     if (before === null) return this.isOnDisk ? ON_DISK : 0;
-    if (before?.isCollection) return 0;
+    if (before?.isCollection || before?.hasTable) return 0;
     if (before?.isCounted && keyspace.conflictRule !== 'latest') return 0;
     const put = this.written;
     put.actor = actor.current;
@@ -280,7 +281,7 @@ export class FastPathCopies implements FoundCopy {
     this.#change.durable = undefined;
     // A put that follows a logged write needs a verdict, and only the log clears the mark.
     if (source !== 'log' && replica.marks.isMarked(key)) return 0;
-    if (!incoming.readAnyType(object.bytes, object.from, object.length)) return 0;
+    if (!incoming.readAnyFormat(object.bytes, object.from, object.length)) return 0;
     if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
     if (before === null) return this.isOnDisk ? ON_DISK : 0;
@@ -288,6 +289,8 @@ export class FastPathCopies implements FoundCopy {
     // A repeated merge must need no room, or an entry larger than the memtables would never apply.
     if (before === this.copy && haveSameVersion(before, incoming)) return 0;
     if (before?.isCollection && this.isValueOmitted) return 0;
+    // The observers would take the change of a merged value for a write that they know already.
+    if (incoming.hasTable && before !== undefined && haveSameDot(before, incoming)) return 0;
     replica.hybridClock.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, source, excerpt);
   }
@@ -298,7 +301,7 @@ export class FastPathCopies implements FoundCopy {
    * format.
    */
   #plainCopyOf(key: KeySpan): PlainObject | undefined | null {
-    const peeked = this.#peekAnyType(key);
+    const peeked = this.#peekAnyFormat(key);
     if (peeked !== 'absent') return peeked === 'found' ? this.copy : null;
     const absent = this.#context.watermarks.objectAt(key);
     if (absent === EMPTY_OBJECT) return undefined;
@@ -318,6 +321,10 @@ export class FastPathCopies implements FoundCopy {
     change.excerpt = excerpt;
     return this.#writer.putEncoded(key, change);
   }
+}
+
+function haveSameDot(a: PlainObject, b: PlainObject): boolean {
+  return a.dotCounter === b.dotCounter && a.dotActor === b.dotActor;
 }
 
 function haveSameVersion(a: PlainObject, b: PlainObject): boolean {

@@ -22,6 +22,7 @@ import type { LogCounters } from '../log/log-counters.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { DirectBatch, sharesQuorum } from './direct-batch.ts';
 import type { DirectPrimaries } from './direct-primaries.ts';
+import { DirectWaves } from './direct-waves.ts';
 
 /** A batch runs without a pause, and each of its commands may copy a whole collection. */
 const BATCH_COMMANDS_MAX = 128;
@@ -51,11 +52,13 @@ interface KeyQueue {
 
 export class DirectExecutor {
   readonly #dependencies: DirectExecutorDependencies;
+  readonly #waves: DirectWaves;
   /** The keys that have a batch, by their keyspace and name. */
   readonly #queues = new Map<string, KeyQueue>();
 
   constructor(dependencies: DirectExecutorDependencies) {
     this.#dependencies = dependencies;
+    this.#waves = new DirectWaves(dependencies.context.clock);
   }
 
   /** Takes queued proposals that have a direct key. Each of them ends or is refused. */
@@ -81,7 +84,14 @@ export class DirectExecutor {
 
   async #runAll(queue: KeyQueue): Promise<void> {
     const { context, counters, runner, updateDirectly } = this.#dependencies;
-    for (let taken = takeBatch(queue); taken.length > 0; taken = takeBatch(queue)) {
+    while (queue.waiting.length > 0) {
+      const joining = this.#waves.join();
+      const wave = joining instanceof Promise ? await joining : joining;
+      const taken = takeBatch(queue);
+      if (taken.length === 0) {
+        this.#waves.leave(wave);
+        break;
+      }
       const batch = new DirectBatch({ context, runner: runner() }, queue.at, taken);
       try {
         batch.finish(await updateDirectly(batch));
@@ -89,6 +99,7 @@ export class DirectExecutor {
       } catch (error) {
         this.#fail(batch, error);
       }
+      this.#waves.leave(wave);
       for (const proposal of queue.waiting)
         if (batch.hasReturned(proposal.queue)) proposal.refuse();
       // A refused proposal may be open again before the next batch has begun.
