@@ -92,7 +92,10 @@ test('slots move to a new member while both sides add to their keys', async () =
     let rounds = 0;
     for (; isMoving; rounds++) {
       const replies = await client.sendTogether(keys.map((key) => ['HINCRBY', key, 'sum', 1]));
-      deepEqual(replies.filter((reply) => typeof reply !== 'number'), []);
+      deepEqual(
+        replies.filter((reply) => typeof reply !== 'number'),
+        [],
+      );
       await sim.world.sleep(100);
     }
     return rounds;

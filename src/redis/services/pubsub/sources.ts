@@ -263,7 +263,8 @@ export class Sources {
   #classify(topics: Topics): { readonly merging: Topics; readonly ordered: Topics } {
     const { keyspaces } = this.#servers;
     const databases = keyspaces.filter((each) => each.isActiveActive).map(databaseOf);
-    const parts = databases.length > 0 ? splitByDatabase(topics, keyspaces.map(databaseOf)) : topics;
+    const parts =
+      databases.length > 0 ? splitByDatabase(topics, keyspaces.map(databaseOf)) : topics;
     const { merging = [], ordered = [] } = Object.groupBy(parts, (topic) => {
       return databases.includes(findDatabase(topic) ?? -1) ? 'merging' : 'ordered';
     });
