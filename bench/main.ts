@@ -37,6 +37,7 @@ import { explainBusyMachine, measureMachineLoad } from './idle-machine.ts';
 import { largeNode } from './large-node/large-node.ts';
 import { loading } from './large-node/loading.ts';
 import { transfer } from './large-node/transfer.ts';
+import { USAGE as VALUE_FILES_USAGE, run as valueFiles } from './large-node/value-files.ts';
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
 import { run as overload } from './overload.ts';
@@ -121,6 +122,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   },
   restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
   engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },
+  'value-files': {
+    run: valueFiles,
+    summary: 'the engine with medium values in tables, and in value files',
+    usage: VALUE_FILES_USAGE,
+  },
   filters: { run: filters, summary: 'membership filters for tables', usage: '' },
   versions: { run: versions, summary: 'the cost of versions and contexts', usage: '' },
   'anti-entropy': {
