@@ -132,12 +132,13 @@ function assembleModule(): Uint8Array {
   const i32 = 0x7f;
   const sized = (bytes: readonly number[]) => [bytes.length, ...bytes];
   const name = (text: string) => sized([...Buffer.from(text)]);
-  return Uint8Array.from([
-    ...[...Buffer.from('\0asm'), 1, 0, 0, 0],
-    ...[1, ...sized([1, 0x60, ...sized([i32, i32, i32]), 0])], // One type, without results.
-    ...[3, ...sized([1, 0])], // One function of that type.
-    ...[5, ...sized([1, 1, 1, 1])], // One memory of exactly 64 KiB.
-    ...[7, ...sized([2, ...name('fold'), 0, 0, ...name('memory'), 2, 0])], // Both are exported.
-    ...[10, ...sized([1, ...sized([0, ...assembleFold(), ...END_OF_BLOCK])])], // No more locals.
-  ]);
+  const sections = [
+    [...Buffer.from('\0asm'), 1, 0, 0, 0],
+    [1, ...sized([1, 0x60, ...sized([i32, i32, i32]), 0])], // One type, without results.
+    [3, ...sized([1, 0])], // One function of that type.
+    [5, ...sized([1, 1, 1, 1])], // One memory of exactly 64 KiB.
+    [7, ...sized([2, ...name('fold'), 0, 0, ...name('memory'), 2, 0])], // Both are exported.
+    [10, ...sized([1, ...sized([0, ...assembleFold(), ...END_OF_BLOCK])])], // No further locals.
+  ];
+  return Uint8Array.from(sections.flat());
 }
