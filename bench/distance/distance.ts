@@ -1,6 +1,7 @@
 // Measures what the distance between data centers costs: the latency of a client in the leader's
-// data center and of a client in another, and the bytes that cross. The systems run one after the
-// other behind the same relays (long-links.ts), with one request or one pipeline at a time.
+// data center and of a client in another, the time until a write is visible there, and the bytes
+// that cross. The systems run one after the other behind the same relays (long-links.ts), with one
+// request or one pipeline at a time.
 
 import { equal } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -24,6 +25,7 @@ import {
 import { LongLinks } from './long-links.ts';
 
 const DATA_CENTERS = ['east', 'west', 'north'];
+const SYSTEMS = ['kvorum', 'active-active', 'valkey', 'etcd'] as const;
 const LAYOUT = /^[1-5](\+[1-5]){1,2}$/;
 const SIDES = ['near', 'far'] as const;
 const SMALL_VALUE_BYTES = 16;
@@ -36,6 +38,7 @@ const SETTLING_ROUND_TRIPS = 10;
 const BATCH_WRITES = 200;
 /** A measurement is repeated if the leader moves, as it may soon after its first election. */
 const ATTEMPTS_MAX = 4;
+const VISIBILITY_POLLING = { everyMs: 1 };
 
 type Starter = (setup: Setup) => Promise<DistantSystem>;
 
@@ -43,6 +46,8 @@ interface Figures {
   readonly name: string;
   /** For each side, the median latency of each kind of request. */
   readonly latenciesMs: readonly (readonly number[])[];
+  /** The median time until the far client has read a plain write, and a logged write. */
+  readonly visibilityMs: readonly number[];
   readonly idleBytesPerSecond: number;
   /** How often the value of a plain write crosses, and how often that of a logged write does. */
   readonly crossings: readonly number[];
@@ -52,7 +57,7 @@ export const distance: ClusterBenchmark = {
   name: 'distance',
   summary: 'latency and traffic between data centers, compared with Valkey and etcd',
   defaults: {
-    only: 'kvorum,valkey,etcd',
+    only: SYSTEMS.join(),
     layouts: '3+3,2+2+1',
     'round-trip-ms': '80',
     rounds: '5',
@@ -72,6 +77,7 @@ export const distance: ClusterBenchmark = {
     const pipeline = `pipeline of ${fixed(options.integer('pipeline'))}`;
     const requests = ['local read', 'latest read', 'plain write', 'logged write', pipeline];
     const latencies = [['layout', 'system', 'client', ...requests]];
+    const visibility = [['layout', 'system', 'plain write', 'logged write']];
     const traffic = [['layout', 'system', 'idle, KB/s', 'plain write', 'logged write']];
     const formatLatency = (ms: number) => {
       return `${fixed(ms, ms < 10 ? 1 : 0)} (${fixed(ms / roundTripMs, 1)})`;
@@ -87,6 +93,7 @@ export const distance: ClusterBenchmark = {
             ...(figures.latenciesMs[index] ?? []).map(formatLatency),
           ]);
         }
+        visibility.push([...label, ...figures.visibilityMs.map(formatLatency)]);
         const crossings = figures.crossings.map((each) => fixed(each, 1));
         traffic.push([...label, fixed(figures.idleBytesPerSecond / 1_000, 1), ...crossings]);
       }
@@ -96,6 +103,10 @@ export const distance: ClusterBenchmark = {
         `${options.text('rounds')} requests in milliseconds, and in round trips:`,
       '',
       ...table(latencies, 3),
+      '',
+      'From the start of a write of the near client until the far client has read it:',
+      '',
+      ...table(visibility, 2),
       '',
       `Traffic between data centers in ${options.text('seconds')} s without requests, and for ` +
         `${fixed(options.integer('keys'))} writes of the near client as a multiple of their`,
@@ -108,8 +119,9 @@ export const distance: ClusterBenchmark = {
 
 /** Throws before any server starts if a rival is missing. */
 function listStarters(options: Options): Starter[] {
-  return options.subset('only', ['kvorum', 'valkey', 'etcd']).map((name) => {
-    if (name === 'kvorum') return startKvorum;
+  return options.subset('only', SYSTEMS).map((name) => {
+    if (name === 'kvorum') return (setup) => startKvorum('local-quorum', setup);
+    if (name === 'active-active') return (setup) => startKvorum(name, setup);
     if (name === 'valkey') {
       const program = requireValkey(options);
       return (setup) => startValkey(program, setup);
@@ -135,9 +147,10 @@ async function measureSystem(run: BenchmarkRun, layout: string, start: Starter):
     const near = await system.connect(leader);
     const far = await system.connect(dataCenters.findIndex((name) => name !== dataCenters[leader]));
     const latenciesMs = await measureLatencies([near, far], options);
+    const visibilityMs = await measureVisibility({ near, far }, options);
     const traffic = await measureTraffic(near, links, options);
     if (dataCenters[await system.findLeader()] === dataCenters[leader]) {
-      return { name: system.name, latenciesMs, ...traffic };
+      return { name: system.name, latenciesMs, visibilityMs, ...traffic };
     }
     console.error(`${run.activity}: the leader has moved to another data center`);
   }
@@ -177,6 +190,34 @@ async function measureLatencies(
     }
   }
   return samples.map((kinds) => kinds.map(median));
+}
+
+/** The far client polls with local reads for a plain write, and with latest reads for the other. */
+async function measureVisibility(
+  { near, far }: Record<(typeof SIDES)[number], DistantClient>,
+  options: Options,
+): Promise<number[]> {
+  const kinds = [
+    { write: near.writePlain, read: far.readLocal },
+    { write: near.writeLogged, read: far.readLatest },
+  ];
+  const medians: number[] = [];
+  for (const { read, write } of kinds) {
+    const samples: number[] = [];
+    for (let round = 0; round < options.integer('rounds'); round++) {
+      const key = createKey();
+      const value = createValue(SMALL_VALUE_BYTES);
+      const startMs = performance.now();
+      const watch = async () => {
+        const isVisible = async () => (await read(key)) === value;
+        await until('the write is visible', isVisible, VISIBILITY_POLLING);
+        samples.push(performance.now() - startMs);
+      };
+      await Promise.all([write([key], () => value), watch()]);
+    }
+    medians.push(median(samples));
+  }
+  return medians;
 }
 
 async function measureTraffic(

@@ -42,7 +42,11 @@ export interface DistantClient {
   readLatest(key: string): Promise<string | undefined>;
 }
 
-export async function startKvorum({ dataCenters, links, defer }: Setup): Promise<DistantSystem> {
+/** With the preset `active-active`, the same commands stay in the client's data center. */
+export async function startKvorum(
+  preset: 'local-quorum' | 'active-active',
+  { dataCenters, links, defer }: Setup,
+): Promise<DistantSystem> {
   const copies = [...Map.groupBy(dataCenters, (name) => name)].map(([name, { length }]) => {
     return `${name} = ${length}`;
   });
@@ -52,7 +56,7 @@ export async function startKvorum({ dataCenters, links, defer }: Setup): Promise
     dataCenters,
     sites: dataCenters.map(() => RELAYED_SITE),
     flags: ['--gossip', 'wan'],
-    configuration: ['[[keyspaces]]', ...keyspace, 'preset = "local-quorum"'].join('\n'),
+    configuration: ['[[keyspaces]]', ...keyspace, `preset = "${preset}"`].join('\n'),
     beforeStart: (planned) => links.connectServers(planned.map(({ peerPort }) => peerPort)),
   });
   defer(stop);
@@ -60,9 +64,9 @@ export async function startKvorum({ dataCenters, links, defer }: Setup): Promise
   await Promise.all(nodes.map((node) => node.untilRebuilt()));
   // A group elects its leader for its first logged write.
   const first = await open((nodes[0] as RunningNode).port, defer);
-  await first.send('HSET', 'first', FIELD, 'value');
+  await first.send('RPUSH', 'first', 'value');
   return {
-    name: 'Kvorum',
+    name: preset === 'active-active' ? 'Kvorum, active-active' : 'Kvorum',
     findLeader: async () =>
       nodes.indexOf(await until('a leader', () => findLeader(nodes), POLLING)),
     async connect(index) {

@@ -54,10 +54,12 @@ test('a logged write crosses the relays in Kvorum and Valkey', requires('valkey9
   const layout = ['--layouts', '1+1', '--round-trip-ms', '10', '--pipeline', '10'];
   const stdout = await runBenchmark('distance', '--only', 'kvorum,valkey', ...layout);
   const rows = (stdout.match(/^\| 1 \+ 1 .*/gm) ?? []).map(splitCells);
-  equal(rows.length, 6, stdout);
+  equal(rows.length, 8, stdout);
   // No machine is so fast that a logged write takes less than the round trip.
   for (const cells of rows.slice(0, 4)) ok(Number.parseFloat(`${cells[6]}`) >= 8, stdout);
-  for (const cells of rows.slice(4)) ok(Number(cells[4]) >= 1, stdout);
+  // Nor does a write cross in less than half of it.
+  for (const cells of rows.slice(4, 6)) ok(Number.parseFloat(`${cells[2]}`) >= 4, stdout);
+  for (const cells of rows.slice(6)) ok(Number(cells[4]) >= 1, stdout);
 });
 
 test('every application workload runs on Kvorum and Valkey', requires('valkey9'), async () => {
