@@ -6,8 +6,8 @@
 //   cut      The same as at first, with the keys, the members and the clocks that the faults left.
 //   deletes  Clients delete all keys, which must then be purged.
 //
-// After each round, the replicas converge. Then the values on all
-// disks must be equal (replicas.ts), and each read must agree with a model (key-model.ts, locks.ts).
+// After each round, the replicas converge. Then the values on all disks must be equal
+// (replicas.ts), and each read must agree with a model (key-model.ts, locks.ts).
 
 import { ACTIVE_ACTIVE } from '../../src/dynamo/protocol/keyspace.ts';
 import type { CommandSet } from '../../src/server/resp/connection/pipeline.ts';
@@ -175,7 +175,13 @@ class ActiveActiveRun {
 
   #beginRound(): Round {
     const areClocksRight = this.#areClocksRight;
-    return { number: ++this.#roundCount, cut: undefined, doQuorumsOverlap: true, areClocksRight };
+    return {
+      number: ++this.#roundCount,
+      cut: undefined,
+      doQuorumsOverlap: true,
+      rebuiltSites: [],
+      areClocksRight,
+    };
   }
 
   async #playCut(): Promise<void> {
@@ -203,6 +209,9 @@ class ActiveActiveRun {
     const { copies, nodes } = this.#layout;
     const hasSpareNodes = hasMoves || this.#sites.some((site) => nodes[site] !== copies[site]);
     round.doQuorumsOverlap = !this.#faults.hasDestroyed && !(this.#isSloppy && hasSpareNodes);
+    if (this.#faults.hasDestroyed) {
+      round.rebuiltSites = this.#sites.filter((site) => copies[site] === 1);
+    }
     await waitForRecovery(this.#nodes);
     await this.#faults.moves.settle();
     await waitUntilRebuilt(this.#nodes);

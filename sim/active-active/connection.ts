@@ -1,5 +1,5 @@
-// A client of the active-active run. It stays in its data center, sends one operation at a time, and
-// connects to another node there after a failure.
+// A client of the active-active run. It stays in its data center, sends one operation at a time,
+// and connects to another node there after a failure.
 
 import type { RedisDataCenters } from '../cluster/data-centers.ts';
 import { type RedisClient, ReplyError, type Value } from '../cluster/redis-client.ts';

@@ -1,6 +1,6 @@
-// What the clients of the active-active run have sent and received, and what follows from that about
-// the order of two requests. Clients see no dots and no timestamps, so the order is often unknown:
-// one request _must have seen_ another, _may have seen_ it, or cannot have seen it.
+// What the clients of the active-active run have sent and received, and what follows from that
+// about the order of two requests. Clients see no dots and no timestamps, so the order is often
+// unknown: one request _must have seen_ another, _may have seen_ it, or cannot have seen it.
 
 import type { Outcome } from '../workloads/workload.ts';
 
@@ -34,6 +34,8 @@ export interface Round {
   cut: Cut | undefined;
   /** Whether every two quorums of one data center have had a replica in common. */
   doQuorumsOverlap: boolean;
+  /** The data centers whose only copy may have been lost. It answers while it is rebuilt. */
+  rebuiltSites: readonly string[];
   areClocksRight: boolean;
 }
 
@@ -54,7 +56,7 @@ export interface Request {
 const CLOCK_ERROR_MS = 20;
 
 export function mustHaveSeen(later: Request, earlier: Request): boolean {
-  if (earlier.outcome !== 'ok') return false;
+  if (earlier.outcome !== 'ok' || later.round.rebuiltSites.includes(later.site)) return false;
   if (later.round !== earlier.round) return later.round.number > earlier.round.number;
   const isNear = later.site === earlier.site && later.round.doQuorumsOverlap;
   return isNear && earlier.endMs <= later.sentMs;

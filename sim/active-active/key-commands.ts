@@ -179,7 +179,7 @@ export function createOperation(
   return { commands: [words], needsMajority: false, listEffects };
 }
 
-/** Returns a transaction, unless its commands would meet in one element, which hides their order. */
+/** Returns a transaction, unless its commands share an element, which would hide their order. */
 function combine(operations: readonly [Operation, ...Operation[]]): Operation {
   const elements = operations
     .flatMap((operation) => operation.listEffects(undefined))

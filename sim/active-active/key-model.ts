@@ -1,5 +1,5 @@
-// The model of one key in an active-active keyspace. It shares no code with the product's merge, and
-// decides from the clients' history alone whether a read may have returned its elements:
+// The model of one key in an active-active keyspace. It shares no code with the product's merge,
+// and decides from the clients' history alone whether a read may have returned its elements:
 //
 // - A write that the read must have seen is there, unless a removal may have seen it, or a DEL or
 //   another write of its element may be later.

@@ -280,6 +280,7 @@ export class Faults {
   #cutOff(island: readonly string[]): void {
     const { network } = this.#dependencies.world;
     const others = this.#dependencies.cluster.names.filter((name) => !island.includes(name));
+    if (others.length === 0) return;
     if (this.#secondaryRandom.chance(0.5)) network.partition(island, others);
     else network.partition(island.slice(0, 1), [this.#secondaryRandom.pick(others)]);
     this.#later(this.#random.between(1_000, 4_000), 'lands', () => network.healAll());

@@ -171,6 +171,10 @@ test('the procedures for data centers print what their page shows', requires('re
   return followPages(t, ['operating/data-centers.md']);
 });
 
+test('the guide to active-active prints what its page shows', requires('redis-cli'), (t) => {
+  return followPages(t, ['guides/active-active.md']);
+});
+
 test('a difference in the output is detected', () => {
   match('a  b\nmore\nready\n', patternOf('a b\n…\nready\n'));
   throws(() => match('(nil)\n', patternOf('OK\n')));

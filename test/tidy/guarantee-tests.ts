@@ -4,6 +4,15 @@
 export type NamedTest = readonly [path: string, title: string];
 export type GuaranteeTests = Readonly<Record<string, readonly NamedTest[]>>;
 
+const ACTIVE_ACTIVE_RUN = [
+  'sim/active-active/active-active-run.long.test.ts',
+  'data centers serve and merge their writes under faults, seed …',
+] as const;
+const CONFLICT_TABLE = [
+  'sim/tests/dynamo/crdt/conflict-table.long.test.ts',
+  'each conflict leaves what the table of the manual says',
+] as const;
+
 export const GUARANTEE_TESTS: GuaranteeTests = {
   'On a healthy cluster, concurrent clients see one Redis': [
     ['sim/tests/redis/routing/histories.long.test.ts', 'one order explains each history: …, …'],
@@ -227,6 +236,9 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'a copy from the feed equals its keyspace after faults, seed …',
     ],
   ],
+  'Each data center serves the mergeable commands by itself': [ACTIVE_ACTIVE_RUN],
+  'All replicas end with equal values': [ACTIVE_ACTIVE_RUN, CONFLICT_TABLE],
+  'A lock is never granted on both sides of a cut': [ACTIVE_ACTIVE_RUN, CONFLICT_TABLE],
   'A query sees every write that was acknowledged before it': [
     [
       'sim/tests/cluster/node/search/search.long.test.ts',
