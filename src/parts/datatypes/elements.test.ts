@@ -7,7 +7,6 @@ import { MemoryPages } from '../../../test/support/datatypes/test-pages.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { Collection } from './collection.ts';
 import { ElementEdits } from './element-edits.ts';
-import { checkMergeable, ELEMENT_BYTES_MAX, unpagedSizes } from './element-limit.ts';
 import {
   type Element,
   elementCountOf,
@@ -24,6 +23,7 @@ import { MemberSet } from './sets.ts';
 import { SortedSet } from './sorted-sets/sorted-sets.ts';
 import { finish } from './steps.ts';
 import { ABSENT_PAGES } from './tree/pages.ts';
+import { bytesOfElements, ELEMENT_BYTES_MAX, openUnpaged, saveUnpaged } from './unpaged-heads.ts';
 
 const bytes = (text: string) => Buffer.from(text, 'latin1');
 const elementFrom = (name: string, value = '') => ({ name: bytes(name), value: bytes(value) });
@@ -36,16 +36,16 @@ const SCORES = fc.double({ noNaN: true }).map((score) => `${score}`.replace('Inf
 const VALUES = { hash: NAMES, set: fc.constant(''), zset: SCORES };
 
 /** Opens a value as a command in an active-active keyspace does. */
-function open(type: MergeableType, elements: readonly Element[]) {
+function open(type: MergeableType, elements: readonly Element[], elementCount = 1) {
   const { head } = decodeValue(valueOfElements(type, elements));
-  const bytesBefore = head.roots[0]?.bytes;
-  const collection = new Collection(head, new MemoryPages(), unpagedSizes(bytesBefore));
+  const options = { keyspace: 'sites', bytesBefore: bytesOfElements(head) };
+  const collection = openUnpaged(head, ABSENT_PAGES, elementCount);
   const edits = new ElementEdits();
   collection.edits = edits;
   return {
     collection,
     listEdits: () => edits.elements.map(({ kind, name }) => `${kind} ${name}`),
-    check: () => checkMergeable(collection, 'sites', bytesBefore),
+    save: () => encodeValue({ id: NO_PAGES, head: saveUnpaged(collection, options) }),
   };
 }
 
@@ -83,9 +83,9 @@ test('lists, collections with pages and hashes with expiring fields are not merg
   const paged = Collection.create('set', new MemoryPages());
   new MemberSet(paged).addAll(numbered(1_000, '').map(({ name }) => name));
   equal(typeOf(paged), undefined);
-  const { check, collection } = open('hash', [elementFrom('a', '1')]);
+  const { collection, save } = open('hash', [elementFrom('a', '1')]);
   new Hash(collection).set(bytes('b'), bytes('2'), Date.UTC(2100));
-  throws(check, { code: 'BAD_OPTION' });
+  throws(save, { code: 'BAD_OPTION' });
   equal(typeOf(collection), undefined);
 });
 
@@ -118,12 +118,39 @@ test('a sorted set records an unchanged score, but no member that a condition sk
   deepEqual(listEdits(), ['written a', 'incremented b', 'removed a']);
 });
 
+test('a command with many elements uses pages in memory, and has the same result', () => {
+  const names = numbered(900, '').map(({ name }) => name);
+  const added = names.slice(300);
+  const edits: Record<MergeableType, (collection: Collection) => unknown> = {
+    hash: (each) => new Hash(each).setAll(added.map((key) => ({ key, value: key }))),
+    set: (each) => new MemberSet(each).addAll(added),
+    zset: (each) => new SortedSet(each).addAll(added.map((member, score) => ({ member, score }))),
+  };
+  const Types = { hash: Hash, set: MemberSet, zset: SortedSet };
+  for (const type of ['hash', 'set', 'zset'] as const) {
+    for (const removedCount of [100, 890]) {
+      const [linear, paged] = [1, names.length].map((elementCount) => {
+        const { collection, save } = open(type, numbered(600, '1'), elementCount);
+        equal(collection.tree(0).isInline, elementCount === 1);
+        equal(collection.isChanged, false);
+        edits[type](collection);
+        new Types[type](collection).deleteAll(names.slice(0, removedCount));
+        return save();
+      }) as [Buffer, Buffer];
+      equal(mergeableTypeOf(paged), type);
+      equal(elementCountOf(paged), names.length - removedCount);
+      deepEqual(elementsOf(paged), elementsOf(linear));
+      deepEqual(elementOf(paged, names[899]!), elementOf(linear, names[899]!));
+    }
+  }
+});
+
 test('above the limit, a collection may change and shrink, but not grow', () => {
   const value = 'v'.repeat(1_000);
   const write = (count: number, field: string, written: string) => {
-    const { check, collection } = open('hash', numbered(count, value));
+    const { collection, save } = open('hash', numbered(count, value));
     new Hash(collection).set(bytes(field), bytes(written));
-    check();
+    save();
   };
   const fittingCount = Math.floor(ELEMENT_BYTES_MAX / 1_015);
   write(fittingCount - 1, 'new', value);

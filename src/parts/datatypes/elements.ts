@@ -17,7 +17,7 @@ import { MemberSet } from './sets.ts';
 import { compareScored, SortedSet } from './sorted-sets/sorted-sets.ts';
 import { finish } from './steps.ts';
 import { isLeaf, NO_BYTES } from './tree/node.ts';
-import { ABSENT_PAGES, PAGE_SIZES, type PageSizes } from './tree/pages.ts';
+import { ABSENT_PAGES, UNPAGED_SIZES } from './tree/pages.ts';
 import type { LazyEntry } from './tree/tree.ts';
 
 export type MergeableType = 'hash' | 'set' | 'zset';
@@ -33,9 +33,6 @@ interface Conversion {
   /** The collection is empty. */
   fill(collection: Collection, elements: readonly Element[]): void;
 }
-
-/** With these sizes a tree never gets pages. */
-const UNPAGED: PageSizes = { ...PAGE_SIZES, inlineBytes: Number.POSITIVE_INFINITY };
 
 const CONVERSIONS: Readonly<Record<MergeableType, Conversion>> = {
   hash: {
@@ -102,16 +99,16 @@ export function elementCountOf(value: Buffer): number {
 
 /**
  * Returns the value of a collection with these elements, whose names must be distinct. It has no
- * pages at any size, and depends on no setting. A small hash or set keeps the order of the elements.
+ * pages at any size, and depends on no setting. A small hash or set keeps their order.
  */
 export function valueOfElements(type: MergeableType, elements: readonly Element[]): Buffer {
-  const collection = Collection.create(type, ABSENT_PAGES, UNPAGED);
+  const collection = Collection.create(type, ABSENT_PAGES, UNPAGED_SIZES);
   CONVERSIONS[type].fill(collection, elements);
   return encodeValue({ id: NO_PAGES, head: collection.savePages() });
 }
 
 function open(value: Buffer): Collection {
-  return new Collection(decodeValue(value).head, ABSENT_PAGES, UNPAGED);
+  return new Collection(decodeValue(value).head, ABSENT_PAGES, UNPAGED_SIZES);
 }
 
 function conversionOf({ type }: Collection): Conversion {

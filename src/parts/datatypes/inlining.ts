@@ -7,7 +7,6 @@ import { badBytes } from '../../base/bytes.ts';
 import { Collection } from './collection.ts';
 import type { CollectionPart } from './collection-part.ts';
 import { partsOf } from './content.ts';
-import { ELEMENT_BYTES_MAX } from './element-limit.ts';
 import {
   type Element,
   encodeScore,
@@ -18,6 +17,7 @@ import {
 import { decodeValue, typeOfValue } from './envelope.ts';
 import { NO_BYTES } from './tree/node.ts';
 import { ABSENT_PAGES, type PageNumber } from './tree/pages.ts';
+import { ELEMENT_BYTES_MAX } from './unpaged-heads.ts';
 
 const TOO_LARGE = `collection over the ${ELEMENT_BYTES_MAX / 1024} KiB of an active-active keyspace`;
 const EXPIRING_FIELDS = 'hash with expiring fields, which an active-active keyspace does not have';

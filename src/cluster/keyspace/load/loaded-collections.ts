@@ -10,8 +10,9 @@ import type { EncodingLimits } from '../../../parts/datatypes/encoding-limits.ts
 import type { CollectionId } from '../../../parts/datatypes/envelope.ts';
 import { pagesOfHead } from '../../../parts/datatypes/head.ts';
 import { finish } from '../../../parts/datatypes/steps.ts';
+import { MemoryPages } from '../../../parts/datatypes/tree/memory-pages.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
-import type { PageNumber, Pages } from '../../../parts/datatypes/tree/pages.ts';
+import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 import { readRestoredParts } from '../../../parts/rdb/restored-parts.ts';
 import type { LoadedPayload } from './load-batch.ts';
 
@@ -82,30 +83,5 @@ export class CollectionIds {
       const [hash] = hashesOf(slot, this.#last);
       if (hash >>> (32 - SHARED_HASH_BITS) === this.#leadingBits) return this.#last;
     }
-  }
-}
-
-class MemoryPages implements Pages {
-  readonly written = new Map<PageNumber, Buffer>();
-
-  read(page: PageNumber): Buffer {
-    return this.written.get(page) as Buffer;
-  }
-
-  prefetch(): boolean {
-    return true;
-  }
-
-  write(page: PageNumber, bytes: Buffer): void {
-    this.written.set(page, bytes);
-  }
-
-  free(page: PageNumber): void {
-    this.written.delete(page);
-  }
-
-  detach(page: PageNumber): void {
-    for (const child of childPagesOf(this.read(page))) this.detach(child);
-    this.free(page);
   }
 }

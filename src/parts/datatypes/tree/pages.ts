@@ -61,3 +61,5 @@ export interface PageSizes {
 
 /** Each change logs whole pages and the whole head, so both are small. */
 export const PAGE_SIZES: PageSizes = { pageBytes: 1024, inlineBytes: 2048 };
+/** With these sizes a tree never gets pages. */
+export const UNPAGED_SIZES: PageSizes = { ...PAGE_SIZES, inlineBytes: Number.POSITIVE_INFINITY };

@@ -18,7 +18,6 @@ import type { Change, LiveValue, PutExpiry } from '../../../dynamo/protocol/requ
 import { readString, readStrings } from '../../../dynamo/protocol/string-values.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
 import { ElementEdits } from '../../../parts/datatypes/element-edits.ts';
-import { checkMergeable, unpagedSizes } from '../../../parts/datatypes/element-limit.ts';
 import { isMergeableType } from '../../../parts/datatypes/elements.ts';
 import {
   decodeEnvelope,
@@ -28,11 +27,16 @@ import {
   isPagedString,
   NO_PAGES,
 } from '../../../parts/datatypes/envelope.ts';
-import { pagesOfHead } from '../../../parts/datatypes/head.ts';
+import { type Head, pagesOfHead } from '../../../parts/datatypes/head.ts';
 import { isSteps, type MaybeSteps, type Steps } from '../../../parts/datatypes/steps.ts';
 import { stableBytes } from '../../../parts/datatypes/tree/dirty-nodes.ts';
+import { MemoryPages } from '../../../parts/datatypes/tree/memory-pages.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
-import { PAGE_SIZES, type PageSizes } from '../../../parts/datatypes/tree/pages.ts';
+import {
+  bytesOfElements,
+  openUnpaged,
+  saveUnpaged,
+} from '../../../parts/datatypes/unpaged-heads.ts';
 import { type Call, protocolOf, type Transaction } from '../call.ts';
 import type { Handler } from '../command.ts';
 import type { EventName } from '../keyspace-events.ts';
@@ -176,8 +180,9 @@ export class CollectionKeys {
   replace(key: Buffer, type: CollectionType): Collection {
     this.#publishIfNew(key);
     const pages = this.#execution.pagesOf(key, NO_PAGES);
-    const mergeableBytes = this.#isMergeable(type) ? 0 : undefined;
-    const collection = Collection.create(type, pages, sizesFor(mergeableBytes));
+    const isMergeable = this.#isMergeable(type);
+    const mergeableBytes = isMergeable ? 0 : undefined;
+    const collection = Collection.create(type, isMergeable ? new MemoryPages() : pages);
     const value = undefined;
     this.#remember({ key, collection, pages, value, expiresAt: 'default', mergeableBytes });
     return collection;
@@ -315,19 +320,23 @@ export class CollectionKeys {
       if (this.#write(key, { kind: 'delete', changes })) this.publish('del', key);
       return;
     }
-    if (opened.mergeableBytes !== undefined) {
-      checkMergeable(collection, this.#execution.keyspace.name, opened.mergeableBytes);
-      opened.mergeableBytes = collection.tree(0).bytes;
-      collection.edits = changes && new ElementEdits();
-    }
     // The pages get their id when the first of them is saved.
-    const head = collection.savePages();
+    const head = this.#saveHead(opened);
     const decoded = { id: pages.id, head };
     const value = encodeValue(decoded);
     this.#write(key, { kind: 'put', value, expiresAt, isCollection: true, changes });
     this.#execution.heads.set(value, decoded, opened.value);
     opened.value = value;
     opened.expiresAt = 'keep';
+  }
+
+  #saveHead(opened: Opened): Head {
+    const { collection, mergeableBytes: bytesBefore } = opened;
+    if (bytesBefore === undefined) return collection.savePages();
+    const head = saveUnpaged(collection, { keyspace: this.#execution.keyspace.name, bytesBefore });
+    opened.mergeableBytes = bytesOfElements(head);
+    collection.edits &&= new ElementEdits();
+    return head;
   }
 
   #transfer(from: Buffer, to: Buffer, isMove: boolean): void {
@@ -366,10 +375,12 @@ export class CollectionKeys {
     let decoded = execution.heads.get(value);
     if (decoded === undefined) execution.heads.set(value, (decoded = decodeValue(value)));
     const pages = execution.pagesOf(key, decoded.id);
-    const { roots, type } = decoded.head;
-    const isMergeable = decoded.id === NO_PAGES && this.#isMergeable(type);
-    const mergeableBytes = isMergeable ? (roots[0]?.bytes ?? 0) : undefined;
-    const collection = new Collection(decoded.head, pages, sizesFor(mergeableBytes));
+    const { head, id } = decoded;
+    const isMergeable = id === NO_PAGES && this.#isMergeable(head.type);
+    const mergeableBytes = isMergeable ? bytesOfElements(head) : undefined;
+    const collection = isMergeable
+      ? openUnpaged(head, pages, this.#call.args.length)
+      : new Collection(head, pages);
     if (isMergeable) collection.edits = new ElementEdits();
     const { replySize } = this.#transaction;
     replySize.elementBytes = Math.max(replySize.elementBytes, collection.averageElementBytes);
@@ -412,10 +423,6 @@ export function throwReply(reply: Reply): never {
 
 export function throwWrongType(): never {
   return throwReply(WRONG_TYPE);
-}
-
-function sizesFor(mergeableBytes: number | undefined): PageSizes {
-  return mergeableBytes === undefined ? PAGE_SIZES : unpagedSizes(mergeableBytes);
 }
 
 function isOpenedAt(opened: Opened | undefined, key: Buffer): boolean {
