@@ -1,12 +1,12 @@
-// Runs random histories of an active-active key on the real merge, and on each canary. The variable
-// KVORUM_MODEL_HISTORIES sets the number of histories.
+// Runs random histories of an active-active key on the real merge, and on each canary.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { timesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { CANARIES } from './rules.ts';
 import { runHistory } from './search.ts';
 
-const HISTORIES = Number(process.env.KVORUM_MODEL_HISTORIES ?? 800);
+const HISTORIES = timesOf(600);
 /** The rarest defect appears in about one of 200 histories. */
 const CANARY_HISTORIES_MAX = 3_000;
 

@@ -5,6 +5,19 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasEarlierIncarnations } from '../../../../src/dynamo/causality/pruning.ts';
 import type { StoredObject } from '../../../../src/dynamo/causality/stored-object.ts';
+import type { Slot } from '../../../../src/base/ids.ts';
+import { actorOf } from '../../../../src/dynamo/causality/dot.ts';
+import { encodeObject } from '../../../../src/dynamo/causality/object-format.ts';
+import { EMPTY_OBJECT } from '../../../../src/dynamo/causality/siblings.ts';
+import { mergeStored } from '../../../../src/dynamo/crdt/active-merge.ts';
+import { writeActive } from '../../../../src/dynamo/crdt/active-write.ts';
+import { ACTIVE_ACTIVE } from '../../../../src/dynamo/protocol/keyspace.ts';
+import { Replica } from '../../../../src/dynamo/replication/replica/replica.ts';
+import { slotOf } from '../../../../src/dynamo/ring/slot.ts';
+import { BatchKeys } from '../../../../src/log/leader/write-set/batch-keys.ts';
+import { valueOfElements } from '../../../../src/parts/datatypes/elements.ts';
+import { NO_BYTES } from '../../../../src/parts/datatypes/tree/node.ts';
+import { NEVER_MS, RedisDataCenters } from '../../../cluster/data-centers.ts';
 import { ActiveActiveScenario } from '../../../scenarios/test-active-active-scenario.ts';
 
 async function start() {
@@ -29,16 +42,60 @@ async function copiesOf({ cluster, world }: ActiveActiveScenario, key: string) {
   return copies;
 }
 
-test('a large transaction gives its entries final positions, so that they merge', async () => {
+/** Returns the successor of a set in which `node` has added `added` and left only `members`. */
+function editSet(known: StoredObject, node: number, members: string[], added = ''): StoredObject {
+  const elements = members.map((name) => ({ name: Buffer.from(name), value: NO_BYTES }));
+  const isTombstone = members.length === 0;
+  const value = isTombstone ? NO_BYTES : valueOfElements('set', elements);
+  const written = [...added].map((name) => ({ kind: 'written', name: Buffer.from(name) }) as const);
+  const changes = { isCleared: false, elements: written };
+  const write = { value, isTombstone, isCollection: !isTombstone || undefined, expiresAt: 0, changes };
+  const dot = { actor: actorOf(100 + node, 1), counter: 1 };
+  return writeActive(known, write, { dot, time: node, nowMs: 0 });
+}
+
+test('a listing follows the merge of concurrent copies, and not their versions', async (t) => {
+  const { mock } = t.mock.method(Replica.prototype, 'createFastPath');
+  const scenario = new RedisDataCenters(1, { sites: { east: 2 }, keyspace: ACTIVE_ACTIVE, antiEntropyMs: NEVER_MS });
+  await scenario.start();
+  const replicas = [...new Set(mock.calls.map((call) => call.this as Replica))];
+  const both = editSet(EMPTY_OBJECT, 1, ['a', 'b'], 'ab');
+  const later = editSet(EMPTY_OBJECT, 2, ['b'], 'b');
+  const earlier = editSet(EMPTY_OBJECT, 1, ['a'], 'a');
+  const copies = {
+    emptied: [editSet(both, 2, ['a']), editSet(both, 3, ['b'])],
+    refilled: [mergeStored(earlier, later), editSet(later, 3, [])],
+  };
+  const keyspace = scenario.cluster.topology.keyspace(0 as never);
+  for (const [name, objects] of Object.entries(copies)) {
+    const key = Buffer.from(name);
+    const at = { keyspace: keyspace.number, slot: slotOf(key), key };
+    const merges = replicas.map((replica, index) => {
+      return replica.merge(keyspace, at, encodeObject(objects[index]!), { source: 'repair' });
+    });
+    await scenario.world.settle(Promise.all(merges));
+  }
+  equal(String(await scenario.send(scenario.cluster.names[0]!, 'KEYS', '*')), 'refilled');
+});
+
+test('a large transaction gives its entries final positions, so that they merge', async (t) => {
   const { scenario, east, west } = await start();
   await scenario.send(east, 'HSET', 'cart', 'old', '1');
   await scenario.world.runFor(1_000);
   await scenario.cut();
+  await scenario.world.runFor(10_000);
+  const { objectOf } = BatchKeys.prototype;
+  function announceAndRead(this: BatchKeys, slot: Slot, key: Buffer) {
+    if (String(key) === 'large') this.writeSet.requireLarge();
+    return objectOf.call(this, slot, key);
+  }
+  t.mock.method(BatchKeys.prototype, 'objectOf', announceAndRead);
   const script = `
+    redis.call('GET', 'large')
     redis.call('HINCRBY', 'cart', 'count', 5)
-    for i = 1, 600 do redis.call('SET', 'filler' .. i, string.rep('x', 20000)) end
     redis.call('HSET', 'cart', 'logged', 1, 'removed', 1)`;
   equal(await scenario.send(east, 'EVAL', script, 0), null);
+  ok(scenario.in('east').some((name) => scenario.node(name).metrics().log.largeTransactions > 0));
   await scenario.send(east, 'EVAL', "redis.call('HINCRBY', 'cart', 'count', 1)", 0);
   await scenario.send(west, 'HINCRBY', 'cart', 'count', 10);
   await heal(scenario);
