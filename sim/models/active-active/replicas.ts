@@ -26,7 +26,7 @@ const PROVISIONAL_POSITION = 2 ** 40;
 /** A node that writes as a fallback or for a load, and a node that has crashed very often. */
 const OUTSIDER = 8;
 const CRASHER = 9;
-/** The incarnations of the crashing node begin here, so a cut removes those of other nodes first. */
+/** The crashing node begins with this incarnation, so a cut removes other nodes' entries first. */
 const LATE_INCARNATION = 1_000;
 
 export interface Copy {
@@ -82,7 +82,7 @@ export class Replicas {
     this.#store(primary, this.merge(primary.copy, copy));
   }
 
-  /** Runs a command without the log, unless it needs the log. A backdated write has an early time. */
+  /** Runs a command unless it needs the log. A backdated write has an early time. */
   writeDirectly(primary: Primary, command: Command, { isBackdated = false } = {}): void {
     const isGuarded = command.kind === 'delete' || command.kind === 'expire';
     if (isGuarded && readValue(primary.copy.object, this.nowMs)?.isLogged) return;

@@ -10,7 +10,13 @@ import { keepLatest, mergeObjects } from '../../../src/dynamo/causality/siblings
 import type { Sibling, StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { mergeVectors } from '../../../src/dynamo/causality/version-vector.ts';
 import { withTable } from '../../../src/dynamo/crdt/active-write.ts';
-import { baseOf, contentOf, floorsOf, groupByName, latestOf } from '../../../src/dynamo/crdt/shown-value.ts';
+import {
+  baseOf,
+  contentOf,
+  floorsOf,
+  groupByName,
+  latestOf,
+} from '../../../src/dynamo/crdt/shown-value.ts';
 import { siblingOf, tableOf, withShownValues } from '../../../src/dynamo/crdt/sibling-tables.ts';
 import {
   type DecidedWrite,
@@ -73,7 +79,9 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
   }),
   'a string takes an expiry from a write that has not seen it': mergeAndEdit(({ versions }) => {
     const { floor } = floorsOf(versions);
-    return { versions: versions.map((each) => (each.time < floor.time ? each : { ...each, floor })) };
+    return {
+      versions: versions.map((each) => (each.time < floor.time ? each : { ...each, floor })),
+    };
   }),
   'a merge forgets which increments a removal has seen': mergeAndEdit(() => ({ resets: [] })),
   'a merge takes equal dots for equal values': {

@@ -1,23 +1,28 @@
 // The encoding of a table (entry-table.ts). An object keeps it as bytes, which are decoded only for
 // a write and for a merge of concurrent copies. All numbers are varints.
 //
-//   table    actors │ versions │ entries │ resets        each a count and that many items
+//   table    actors │ versions │ resets │ age of the base time │ entry …
+//            the first three are each a count and that many items
 //   actor    node number │ incarnation
-//   item     index of the actor │ counter │ age
-//   version  item │ content │ age of the floor │ index of its actor, unless there is no floor
+//   dot      index of the actor │ counter
+//   version  dot │ age │ content │ age of the floor │ index of its actor, unless there is no floor
 //            │ age of the delete │ age of the expiry setting │ expiry in milliseconds
-//   entry    flags │ bytes name │ item │ bytes value, with flag 4 │ run, with flag 8
-//            flags: 0 to 3 the type, 4 value, 8 run, 16 head
-//   reset    item │ index of the run's actor │ counter of its last dot that was seen │ run
+//   reset    dot │ age │ the last dot of the run that was seen │ run
+//   entry    flags │ bytes name │ dot │ time after the base time │ bytes value, with flag 4
+//            │ run, with flag 8
+//   flags    0 to 3 the type, 4 value, 8 run, 16 head
 //   run      from │ index │ bytes sum
 //
-// An age is 0 for the time 0, and otherwise 1 + the distance from the time of the sibling. The table
+// An age is 0 for the time 0, and otherwise 1 + the distance from the time of the sibling. A table
 // has its own actors, because a closed context names no earlier incarnations (pruning.ts). An
 // element without conflicts and increments takes its name and about ten bytes.
+//
+// A write decodes only the entries of the names that it changes. It keeps the actors and the base
+// time, so that it can copy the bytes of all other entries.
 
 import { assert } from '../../base/assert.ts';
 import { toByteString } from '../../base/byte-strings.ts';
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { ByteReader, ByteSpan, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { isDecimal } from '../../base/decimal.ts';
 import {
   type Actor,
@@ -35,6 +40,7 @@ import {
   ENTRY_TYPES,
   type Entry,
   type EntryTable,
+  type EntryType,
   type Item,
   NO_FLOOR,
   type Reset,
@@ -51,17 +57,41 @@ const IS_HEAD = 16;
 // The items are written first, because their actors are known only afterwards.
 const items = new ByteWriter(1024);
 const front = new ByteWriter(64);
+const range = new ByteSpan();
+const currentName = new ByteSpan();
+const lastName = new ByteSpan();
+
+/** The entries that decodeTable() has left in their encoding. They all have one type. */
+export interface SkippedEntries {
+  readonly bytes: Buffer;
+  readonly actors: readonly Actor[];
+  readonly baseTime: HybridTime;
+  readonly type: EntryType;
+  readonly nameCount: number;
+  readonly ranges: readonly SkippedRange[];
+}
+
+interface SkippedRange {
+  readonly from: number;
+  readonly to: number;
+  /** The wanted name that follows the range, whether or not it has entries. */
+  readonly nextName: string | undefined;
+}
+
+export interface PartialTable extends EntryTable {
+  /** If this is defined, `entries` may have only the names that were wanted. */
+  readonly skipped?: SkippedEntries | undefined;
+}
 
 /** `time` is the time of the sibling, which no time in the table exceeds. */
-export function encodeTable(table: EntryTable, time: HybridTime): Buffer {
-  const writer = new TableWriter(time);
+export function encodeTable(table: PartialTable, time: HybridTime): Buffer {
+  const writer = new TableWriter(table.skipped?.actors.slice() ?? [], time);
   items.clear();
   items.varint(table.versions.length);
   for (const version of table.versions) writer.writeVersion(version);
-  items.varint(table.entries.length);
-  for (const entry of table.entries) writer.writeEntry(entry);
   items.varint(table.resets.length);
   for (const reset of table.resets) writer.writeReset(reset);
+  writer.writeEntries(table);
   front.clear();
   front.varint(writer.actors.length);
   for (const actor of writer.actors) {
@@ -75,10 +105,11 @@ export function encodeTable(table: EntryTable, time: HybridTime): Buffer {
 }
 
 class TableWriter {
-  readonly actors: Actor[] = [];
+  readonly actors: Actor[];
   readonly #time: HybridTime;
 
-  constructor(time: HybridTime) {
+  constructor(actors: Actor[], time: HybridTime) {
+    this.actors = actors;
     this.#time = time;
   }
 
@@ -92,12 +123,32 @@ class TableWriter {
     items.varint(version.expiresAt);
   }
 
-  writeEntry(entry: Entry): void {
+  writeEntries({ entries, skipped }: PartialTable): void {
+    const baseTime = entries.reduce((least, { time }) => Math.min(least, time), this.#time);
+    this.#writeAge(skipped?.baseTime ?? baseTime);
+    let next = 0;
+    if (skipped !== undefined) {
+      for (const { from, nextName, to } of skipped.ranges) {
+        range.pointAt(skipped.bytes, from, to - from);
+        items.span(range);
+        while (next < entries.length && entries[next]!.name === nextName) {
+          this.#writeEntry(entries[next++]!, skipped.baseTime);
+        }
+      }
+      assert(next === entries.length, 'a write changes only the names that it has decoded');
+    }
+    while (next < entries.length) this.#writeEntry(entries[next++]!, baseTime);
+  }
+
+  #writeEntry(entry: Entry, baseTime: HybridTime): void {
     const { isHead, name, run, type, value } = entry;
     const parts = (value === undefined ? 0 : HAS_VALUE) | (run === undefined ? 0 : HAS_RUN);
     items.u8(ENTRY_TYPES.indexOf(type) | parts | (isHead ? IS_HEAD : 0));
     writeByteString(name);
-    this.#writeItem(entry);
+    this.#writeActor(entry.actor);
+    items.varint(entry.counter);
+    assert(entry.time <= this.#time, 'no entry is later than its sibling');
+    items.varint(entry.time - baseTime);
     if (value !== undefined) items.bytes(value);
     if (run !== undefined) writeRun(run);
   }
@@ -140,9 +191,16 @@ function writeByteString(text: string): void {
   items.advanceTo(from + text.length);
 }
 
-/** The values are views of `bytes`. Throws BAD_BYTES. */
-export function decodeTable(bytes: Buffer, time: HybridTime): EntryTable {
-  return new TableReader(bytes, time).readTable();
+/**
+ * The values are views of `bytes`. With `names`, which must ascend, the entries of other names may
+ * be skipped. Throws BAD_BYTES.
+ */
+export function decodeTable(
+  bytes: Buffer,
+  time: HybridTime,
+  names?: readonly string[],
+): PartialTable {
+  return new TableReader(bytes, time).readTable(names);
 }
 
 class TableReader {
@@ -158,13 +216,73 @@ class TableReader {
     this.#actors = this.#readList(() => this.#readActor());
   }
 
-  readTable(): EntryTable {
+  readTable(names: readonly string[] | undefined): PartialTable {
     const versions = this.#readList(() => this.#readVersion(), compareDots);
-    const entries = this.#readList(() => this.#readEntry(), compareEntries);
     const resets = this.#readList(() => this.#readReset(), compareResets);
-    this.#reader.end();
     if (versions.length === 0) throw badBytes('a table has no version');
-    return { versions, entries, resets };
+    const baseTime = this.#readTime();
+    const from = this.#reader.at;
+    const some = names && this.#readSomeEntries(names, { baseTime, hasResets: resets.length > 0 });
+    if (some !== undefined)
+      return { versions, entries: some.entries, resets, skipped: some.skipped };
+    this.#reader.pointAt(this.#bytes, from);
+    const entries: Entry[] = [];
+    while (this.#reader.left > 0) appendEntry(entries, this.#readEntry(baseTime));
+    return { versions, entries, resets, skipped: undefined };
+  }
+
+  /**
+   * Returns undefined if a write needs all entries: to choose between types, or to see which resets
+   * are still in use.
+   */
+  #readSomeEntries(
+    names: readonly string[],
+    { baseTime, hasResets }: { readonly baseTime: HybridTime; readonly hasResets: boolean },
+  ): Pick<PartialTable, 'entries' | 'skipped'> | undefined {
+    const bytes = this.#bytes;
+    const reader = this.#reader;
+    const typeIndex = (bytes[reader.at] ?? 0) & TYPE_MASK;
+    const type = ENTRY_TYPES[typeIndex]!;
+    if (type === 'string') return undefined;
+    const entries: Entry[] = [];
+    const ranges: SkippedRange[] = [];
+    let from = reader.at;
+    let nameCount = 0;
+    lastName.pointAt(bytes, 0, 0);
+    while (reader.left > 0) {
+      const start = reader.at;
+      const flags = reader.u8();
+      if ((flags & TYPE_MASK) !== typeIndex) return undefined;
+      const length = reader.varint();
+      currentName.pointAt(bytes, reader.skip(length), length);
+      // An entry that reaches a wanted name ends a range.
+      while (ranges.length < names.length && compareName(currentName, names[ranges.length]!) >= 0) {
+        ranges.push({ from, to: start, nextName: names[ranges.length] });
+        from = start;
+      }
+      if (ranges.length > 0 && compareName(currentName, names[ranges.length - 1]!) === 0) {
+        reader.pointAt(bytes, start);
+        appendEntry(entries, this.#readEntry(baseTime));
+        from = reader.at;
+        continue;
+      }
+      if (hasResets && (flags & HAS_RUN) !== 0) return undefined;
+      if (nameCount === 0 || !isSameName(currentName, lastName)) nameCount += 1;
+      lastName.pointAt(bytes, currentName.from, length);
+      this.#skipAfterName(flags);
+    }
+    for (const nextName of [...names.slice(ranges.length), undefined]) {
+      ranges.push({ from, to: reader.at, nextName });
+      from = reader.at;
+    }
+    return { entries, skipped: { bytes, actors: this.#actors, baseTime, type, nameCount, ranges } };
+  }
+
+  #skipAfterName(flags: number): void {
+    const reader = this.#reader;
+    const hasRun = (flags & HAS_RUN) !== 0;
+    for (let numbers = hasRun ? 5 : 3; numbers > 0; ) if (reader.u8() < 0x80) numbers -= 1;
+    if (hasRun || (flags & HAS_VALUE) !== 0) reader.skip(reader.varint());
   }
 
   #readList<Each>(read: () => Each, compare?: (a: Each, b: Each) => number): Each[] {
@@ -206,7 +324,7 @@ class TableReader {
     return { actor, counter, time, content, floor, deleteTime, expiryTime, expiresAt };
   }
 
-  #readEntry(): Entry {
+  #readEntry(baseTime: HybridTime): Entry {
     const flags = this.#reader.u8();
     const type = ENTRY_TYPES[flags & TYPE_MASK]!;
     const name = this.#readByteString();
@@ -217,7 +335,8 @@ class TableReader {
     }
     const actor = this.#lookUpActor();
     const counter = this.#readCounter();
-    const time = this.#readTime();
+    const time = baseTime + this.#reader.varint();
+    if (time > this.#time) throw badBytes('an entry in a table is later than its sibling');
     const value = (flags & HAS_VALUE) === 0 ? undefined : this.#reader.bytes();
     const run = (flags & HAS_RUN) === 0 ? undefined : this.#readRun();
     return { actor, counter, time, type, name, value, isHead: flags >= IS_HEAD, run };
@@ -262,4 +381,28 @@ class TableReader {
     const from = this.#reader.skip(length);
     return toByteString(this.#bytes, from, from + length);
   }
+}
+
+function appendEntry(entries: Entry[], entry: Entry): void {
+  if (entries.length > 0 && compareEntries(entries.at(-1)!, entry) >= 0) {
+    throw badBytes('the entries of a table are not in ascending order');
+  }
+  entries.push(entry);
+}
+
+function compareName({ bytes, from, length }: ByteSpan, name: string): number {
+  for (let at = 0; at < length && at < name.length; at++) {
+    const order = bytes[from + at]! - name.charCodeAt(at);
+    if (order !== 0) return order;
+  }
+  return length - name.length;
+}
+
+/** Neighbors in a sorted list differ near their ends. */
+function isSameName(a: ByteSpan, b: ByteSpan): boolean {
+  if (a.length !== b.length) return false;
+  for (let at = a.length - 1; at >= 0; at--) {
+    if (a.bytes[a.from + at] !== b.bytes[b.from + at]) return false;
+  }
+  return true;
 }

@@ -43,7 +43,7 @@ export function renumbered(object: StoredObject, { finalOf, hasTimes }: Renumber
   return { context: object.context.map(dotOf), siblings: object.siblings.map(siblingOf) };
 }
 
-/** The items keep their order, because final positions are in the order of provisional positions. */
+/** The items keep their order, because renumbering keeps the order of positions. */
 function renumberedTable(table: EntryTable, finalOf: Renumbering['finalOf']): EntryTable {
   const move = <Item extends Dot>(item: Item): Item =>
     item.actor === LOG ? { ...item, counter: finalOf(item.counter) } : item;

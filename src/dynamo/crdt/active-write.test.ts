@@ -79,7 +79,7 @@ test('the bytes of an object with a table', () => {
   const increment = { value: Buffer.from('7'), effect: 7, isTombstone: false, expiresAt: 0 };
   const bytes = encodeObject(writeActive(EMPTY_OBJECT, increment, moment));
   const object = '05 010501ac02 01 000000 0d18c2e2800000 01 37';
-  const table = '1a 01 0501  01 00ac0201 00 00 00 00 00  01 08 00 00ac0201 ac02 00 0137  00';
+  const table = '1a 01 0501  01 00ac0201 00 00 00 00 00  00  01  08 00 00ac02 00 ac02 00 0137';
   equal(bytes.toString('hex'), `${object}${table}`.replaceAll(' ', ''));
   equal(new PlainObject().readAnyType(bytes, 0, bytes.length), false);
 });
@@ -95,6 +95,29 @@ test('a table repeats no value, also after a merge', () => {
   const merged = mergeStored(setFields(base, EAST, { a: '1' }), setFields(base, WEST, { b: '2' }));
   equal(Object.keys(read(merged)).length, 102);
   for (const { siblings } of [base, merged]) ok(siblings[0]!.table!.length < 100 * 15);
+});
+
+test('a write decodes only the entries of its names, and leaves the same table', () => {
+  const anyNames = fc.uniqueArray(fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 3 }));
+  const property = fc.property(anyNames, anyNames, (present, wanted) => {
+    const all = (names: string[], value: string) =>
+      Object.fromEntries(names.map((name) => [name, value]));
+    const base = setFields(EMPTY_OBJECT, EAST, all(['c', ...present], '1'));
+    const merged = mergeStored(
+      incrementFields(base, EAST, all(present, '2')),
+      incrementFields(base, WEST, all(present, '3')),
+    );
+    const { table, time } = merged.siblings[0]!;
+    const whole = decodeTable(table!, time);
+    const partial = decodeTable(table!, time, wanted.sort());
+    deepEqual(
+      partial.entries,
+      whole.entries.filter(({ name }) => wanted.includes(name)),
+    );
+    equal(partial.skipped?.nameCount, 1 + present.filter((name) => !wanted.includes(name)).length);
+    deepEqual(encodeTable(partial, time), table);
+  });
+  fc.assert(property, casesOf(200));
 });
 
 test('a successor merges without decoding its table', () => {
@@ -212,10 +235,11 @@ test('a mutated table is rejected by its decoder or by a merge, or else merges',
   const property = fc.property(mutants(tables), fc.constantFrom(...samples), (table, sample) => {
     const sibling = { ...sample.siblings[0]!, table };
     const { time } = sibling;
+    const damaged = { context: sample.context, siblings: [sibling] };
+    readOrExpectedError(() => decodeTable(table, time, ['a', 'c']), ['BAD_BYTES']);
     const decoded = readOrExpectedError(() => decodeTable(table, time), ['BAD_BYTES']);
     if (decoded === undefined) return;
     deepEqual(decodeTable(encodeTable(decoded, time), time), decoded);
-    const damaged = { context: sample.context, siblings: [sibling] };
     readOrExpectedError(() => encodeObject(mergeStored(damaged, concurrent)), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(5_000));

@@ -9,8 +9,8 @@
 //   an increment              its actor's earlier total
 //   an expiry change          nothing
 //
-// Each write also replaces the versions, and removes the entries of hidden types. A write that finds
-// the key expired first deletes it, as of the time of the expiry.
+// Each write also replaces the versions, and removes the entries of hidden types. A write that
+// finds the key expired first deletes it, as of the time of the expiry.
 
 import { assert } from '../../base/assert.ts';
 import { toByteString } from '../../base/byte-strings.ts';
@@ -19,7 +19,7 @@ import type { Effect, ElementChange, ElementChanges } from '../../base/write-eff
 import { elementCountOf, elementOf, elementsOf } from '../../parts/datatypes/elements.ts';
 import type { Dot } from '../causality/dot.ts';
 import type { Content, EntryTable, EntryType, Item, Version } from '../causality/entry-table.ts';
-import { encodeTable } from '../causality/entry-table-format.ts';
+import { encodeTable, type PartialTable } from '../causality/entry-table-format.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import { fromMillis } from '../causality/hybrid-clock.ts';
 import { LOG } from '../causality/position.ts';
@@ -71,8 +71,8 @@ export function needsLog(sibling: Sibling): boolean {
 }
 
 /**
- * Gives a loaded hash, set or sorted set the table that it implies. Otherwise it could become a stub
- * (causality/expired-values.ts), although a concurrent write extends its life.
+ * Gives a loaded hash, set or sorted set the table that it implies. Otherwise it could become a
+ * stub (causality/expired-values.ts), although a concurrent write extends its life.
  */
 export function withTable(sibling: Sibling): Sibling {
   if (sibling.table !== undefined || entryTypeOf(sibling) === 'string') return sibling;
@@ -89,22 +89,23 @@ export function writeActive(
   assert(!covers(known.context, dot), 'the dot of a write is fresh');
   const before = latestOf(known);
   const endTime = before && hasExpired(before.expiresAt, nowMs) ? fromMillis(before.expiresAt) : 0;
-  // With a clock that lags, the write could precede the expiry that it has found. Another write that
-  // finds the same expiry would then erase it.
+  // With a clock that lags, the write could precede the expiry that it has found. Another write
+  // that finds the same expiry would then erase it.
   const time = Math.max(moment.time, (before?.time ?? 0) + 1, endTime);
   const item = { actor: dot.actor, counter: dot.counter, time };
-  const table = before === undefined ? NO_ITEMS : tableOf(before);
+  const changes = changesByName(write.changes);
+  const table = before === undefined ? NO_ITEMS : tableOf(before, [...changes.keys()].sort());
   const found = findState(table, before, endTime);
-  const editor = new TableEditor(table, item);
-  const state = edit(editor, write, found);
-  const { entries, resets } = editor.finish({ wasDead: found.content === 'nothing' });
+  const editor = new TableEditor(table, { item, readAll: () => tableOf(before!).entries });
+  const state = edit(editor, { write, changes, found });
+  const { entries, resets, skipped } = editor.finish({ wasDead: found.content === 'nothing' });
   const { expiresAt, isCollection, isTombstone, value } = write;
   const sibling = { dot, time, expiresAt, isTombstone, value, isCollection };
   if (state.floor === item && resets.length === 0 && entries[0]?.type === 'string') {
     return writeSibling(known, known.context, sibling);
   }
-  const version = versionOf(item, contentOf(entries), state);
-  const encoded = encodeTable({ versions: [version], entries, resets }, time);
+  const version = versionOf(item, skipped?.type ?? contentOf(entries), state);
+  const encoded = encodeTable({ versions: [version], entries, resets, skipped }, time);
   const siblings = [{ dot, time, expiresAt, isTombstone, value, isCollection, table: encoded }];
   return { context: withDot(withoutCut(known.context), dot), siblings };
 }
@@ -115,9 +116,9 @@ function versionOf({ actor, counter, time }: Item, content: Content, state: KeyS
 }
 
 /** `endTime` is the time of the expiry if that has passed, and otherwise 0. */
-function findState(table: EntryTable, sibling: Sibling | undefined, endTime: HybridTime): Found {
+function findState(table: PartialTable, sibling: Sibling | undefined, endTime: HybridTime): Found {
   const { deleteTime, floor } = floorsOf(table.versions);
-  const content = contentOf(table.entries);
+  const content = table.skipped?.type ?? contentOf(table.entries);
   const expiry = expiryOf(table, content);
   if (content !== 'nothing' && endTime === 0) {
     return { floor, deleteTime, content, expiry, value: sibling?.value };
@@ -136,8 +137,27 @@ function findState(table: EntryTable, sibling: Sibling | undefined, endTime: Hyb
 
 type KeyState = Floors & Expiry;
 
+interface Step {
+  readonly write: ActiveWrite;
+  readonly changes: ReadonlyMap<string, ElementChange>;
+  readonly found: Found;
+}
+
+/** Returns the last change of each name. An increment after another change counts as a write. */
+function changesByName(changes: ElementChanges | undefined): Step['changes'] {
+  const byName = new Map<string, ElementChange>();
+  for (const change of changes?.elements ?? []) {
+    const name = toByteString(change.name);
+    const earlier = byName.get(name)?.kind ?? 'incremented';
+    const isWrite = change.kind === 'incremented' && earlier !== 'incremented';
+    byName.set(name, isWrite ? { ...change, kind: 'written' } : change);
+  }
+  return byName;
+}
+
 /** Applies the write to the entries, and returns the rest of the new state. */
-function edit(editor: TableEditor, write: ActiveWrite, found: Found): KeyState {
+function edit(editor: TableEditor, step: Step): KeyState {
+  const { found, write } = step;
   const { changes, expiresAt } = write;
   const { item } = editor;
   const { deleteTime, expiry, floor } = found;
@@ -151,7 +171,7 @@ function edit(editor: TableEditor, write: ActiveWrite, found: Found): KeyState {
   const isSetting =
     write.effect === 'expire' || changes?.setsExpiry || expiresAt !== expiry.expiresAt;
   const expiryTime = isSetting ? item.time : expiry.expiryTime;
-  if (editInPlace(editor, { write, type, found })) {
+  if (editInPlace(editor, step, type)) {
     return { floor, deleteTime, expiryTime, expiresAt };
   }
   editor.replaceAll(entriesOf(write, item));
@@ -161,14 +181,9 @@ function edit(editor: TableEditor, write: ActiveWrite, found: Found): KeyState {
     : { floor: item, deleteTime: 0, expiryTime: item.time, expiresAt };
 }
 
-interface Edit {
-  readonly write: ActiveWrite;
-  readonly type: EntryType;
-  readonly found: Found;
-}
-
 /** Returns false, and changes nothing, if the write replaces the whole value instead. */
-function editInPlace(editor: TableEditor, { found, type, write }: Edit): boolean {
+function editInPlace(editor: TableEditor, step: Step, type: EntryType): boolean {
+  const { found, write } = step;
   const { changes, effect = 'replace', isCollection, value } = write;
   const isNew = found.content === 'nothing';
   if (changes?.isCleared || (!isNew && typeOfContent(found.content) !== type)) return false;
@@ -179,21 +194,14 @@ function editInPlace(editor: TableEditor, { found, type, write }: Edit): boolean
   if (isNew) editor.removeAll();
   else editor.removeOtherTypes(type);
   if (type !== 'string') {
-    if (changes !== undefined) editElements(editor, changes, { found, type, write });
+    if (changes !== undefined) editElements(editor, step, type);
   } else if (isExpiryChange) editor.renewLoggedValue();
   else return editor.increment({ type, name: '', before: () => found.value, after: value });
   return true;
 }
 
-function editElements(editor: TableEditor, changes: ElementChanges, edit: Edit): void {
-  const { found, type, write } = edit;
-  const kinds = new Map<string, ElementChange>();
-  for (const change of changes.elements) {
-    const name = toByteString(change.name);
-    const isOverwritten = change.kind === 'incremented' && kinds.get(name)?.kind !== change.kind;
-    kinds.set(name, isOverwritten && kinds.has(name) ? { ...change, kind: 'written' } : change);
-  }
-  for (const [name, change] of kinds) {
+function editElements(editor: TableEditor, { changes, found, write }: Step, type: EntryType): void {
+  for (const [name, change] of changes) {
     const after = change.kind === 'incremented' ? elementOf(write.value, change.name) : undefined;
     const before = () => found.value && elementOf(found.value, change.name);
     if (change.kind === 'removed') editor.remove(name);

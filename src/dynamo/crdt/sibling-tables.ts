@@ -21,7 +21,7 @@ import {
   type EntryType,
   type Item,
 } from '../causality/entry-table.ts';
-import { decodeTable, encodeTable } from '../causality/entry-table-format.ts';
+import { decodeTable, encodeTable, type PartialTable } from '../causality/entry-table-format.ts';
 import type { Sibling } from '../causality/stored-object.ts';
 import { isStub } from '../causality/stub.ts';
 import {
@@ -45,10 +45,13 @@ export function entryTypeOf(value: Value): EntryType {
   return mergeableTypeOf(value.value) ?? 'string';
 }
 
-/** Returns the table of a sibling, without the values that the sibling shows. Throws BAD_BYTES. */
-export function tableOf(sibling: Sibling): EntryTable {
+/**
+ * Returns the table of a sibling, without the values that the sibling shows. For `names`, see
+ * decodeTable(). Throws BAD_BYTES.
+ */
+export function tableOf(sibling: Sibling, names?: readonly string[]): PartialTable {
   const { dot, expiresAt, table, time } = sibling;
-  if (table !== undefined) return decodeTable(table, time);
+  if (table !== undefined) return decodeTable(table, time, names);
   const write = { actor: dot.actor, counter: dot.counter, time };
   const entries = entriesOf(sibling, write);
   const content = contentOf(entries);

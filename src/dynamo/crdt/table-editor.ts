@@ -13,11 +13,11 @@ import {
   compareEntries,
   compareResets,
   type Entry,
-  type EntryTable,
   type EntryType,
   type Item,
   type Reset,
 } from '../causality/entry-table.ts';
+import type { PartialTable, SkippedEntries } from '../causality/entry-table-format.ts';
 import { baseOf, isCounted, isLogged, numberOf, ResetIndex } from './shown-value.ts';
 import { entryOf, isValueLeftOut, withValue } from './sibling-tables.ts';
 
@@ -35,15 +35,25 @@ interface Increment {
   readonly after: Buffer;
 }
 
+interface EditorOptions {
+  readonly item: Item;
+  /** Returns all entries of the old table, including the skipped entries. */
+  readAll(): readonly Entry[];
+}
+
 export class TableEditor {
   /** The dot and the time of the write. */
   readonly item: Item;
+  readonly #readAll: EditorOptions['readAll'];
   #entries: Entry[];
+  #skipped: SkippedEntries | undefined;
   #resets: ResetIndex | undefined;
   #runCount = 0;
 
-  constructor({ entries, resets }: EntryTable, item: Item) {
+  constructor({ entries, resets, skipped }: PartialTable, { item, readAll }: EditorOptions) {
     this.item = item;
+    this.#readAll = readAll;
+    this.#skipped = skipped;
     this.#entries = entries.slice();
     this.#resets = resets.length === 0 ? undefined : new ResetIndex(resets);
   }
@@ -53,11 +63,13 @@ export class TableEditor {
   }
 
   replaceAll(entries: Entry[]): void {
+    this.#decodeSkipped();
     for (const entry of this.#entries) this.#noteRemoval(entry);
     this.#entries = entries;
   }
 
   removeOtherTypes(type: EntryType): void {
+    if (this.#skipped?.type === type) return;
     if (this.#entries[0]?.type === type && this.#entries.at(-1)!.type === type) return;
     this.#keep((entry) => entry.type === type);
   }
@@ -112,7 +124,7 @@ export class TableEditor {
   }
 
   countNames(): number {
-    let count = 0;
+    let count = this.#skipped?.nameCount ?? 0;
     let last: string | undefined;
     for (const { name } of this.#entries) {
       if (name !== last) count += 1;
@@ -125,21 +137,31 @@ export class TableEditor {
    * Returns the result. Another replica may purge a dead key meanwhile, so the successor of a dead
    * key keeps no item with an old dot.
    */
-  finish({ wasDead }: { readonly wasDead: boolean }): Omit<EntryTable, 'versions'> {
+  finish({ wasDead }: { readonly wasDead: boolean }): Omit<PartialTable, 'versions'> {
+    const skipped = this.#skipped;
     const entries = this.#entries;
     const index = this.#resets;
     const all = index?.list() ?? [];
-    if (index === undefined || all.length === 0) return { entries, resets: all };
+    if (index === undefined || all.length === 0) return { entries, resets: all, skipped };
     const { actor, counter } = this.item;
     const used = new Set(entries.flatMap((entry) => index.find(entry) ?? []));
     // This write's context covers the runs that its own actor has ended.
     const waiting = all.filter((reset) => !used.has(reset) && reset.seen.actor !== actor);
     const kept = [...used, ...waiting.sort((a, b) => b.time - a.time).slice(0, RESETS_MAX)];
     const resets = wasDead ? kept.map((reset) => ({ ...reset, actor, counter })) : kept;
-    return { entries, resets: resets.sort(compareResets) };
+    return { entries, resets: resets.sort(compareResets), skipped };
+  }
+
+  #decodeSkipped(): void {
+    if (this.#skipped === undefined) return;
+    const decoded = new Set(this.#skipped.ranges.map(({ nextName }) => nextName));
+    const others = this.#readAll().filter(({ name }) => !decoded.has(name));
+    this.#entries = [...others, ...this.#entries].sort(compareEntries);
+    this.#skipped = undefined;
   }
 
   #keep(isKept: (entry: Entry) => boolean): void {
+    this.#decodeSkipped();
     for (const entry of this.#entries) if (!isKept(entry)) this.#noteRemoval(entry);
     this.#entries = this.#entries.filter(isKept);
   }

@@ -3,12 +3,12 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { hasEarlierIncarnations } from '../../../../src/dynamo/causality/pruning.ts';
-import type { StoredObject } from '../../../../src/dynamo/causality/stored-object.ts';
 import type { Slot } from '../../../../src/base/ids.ts';
 import { actorOf } from '../../../../src/dynamo/causality/dot.ts';
 import { encodeObject } from '../../../../src/dynamo/causality/object-format.ts';
+import { hasEarlierIncarnations } from '../../../../src/dynamo/causality/pruning.ts';
 import { EMPTY_OBJECT } from '../../../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../../src/dynamo/causality/stored-object.ts';
 import { mergeStored } from '../../../../src/dynamo/crdt/active-merge.ts';
 import { writeActive } from '../../../../src/dynamo/crdt/active-write.ts';
 import { ACTIVE_ACTIVE } from '../../../../src/dynamo/protocol/keyspace.ts';
@@ -49,14 +49,24 @@ function editSet(known: StoredObject, node: number, members: string[], added = '
   const value = isTombstone ? NO_BYTES : valueOfElements('set', elements);
   const written = [...added].map((name) => ({ kind: 'written', name: Buffer.from(name) }) as const);
   const changes = { isCleared: false, elements: written };
-  const write = { value, isTombstone, isCollection: !isTombstone || undefined, expiresAt: 0, changes };
+  const write = {
+    value,
+    isTombstone,
+    isCollection: !isTombstone || undefined,
+    expiresAt: 0,
+    changes,
+  };
   const dot = { actor: actorOf(100 + node, 1), counter: 1 };
   return writeActive(known, write, { dot, time: node, nowMs: 0 });
 }
 
 test('a listing follows the merge of concurrent copies, and not their versions', async (t) => {
   const { mock } = t.mock.method(Replica.prototype, 'createFastPath');
-  const scenario = new RedisDataCenters(1, { sites: { east: 2 }, keyspace: ACTIVE_ACTIVE, antiEntropyMs: NEVER_MS });
+  const scenario = new RedisDataCenters(1, {
+    sites: { east: 2 },
+    keyspace: ACTIVE_ACTIVE,
+    antiEntropyMs: NEVER_MS,
+  });
   await scenario.start();
   const replicas = [...new Set(mock.calls.map((call) => call.this as Replica))];
   const both = editSet(EMPTY_OBJECT, 1, ['a', 'b'], 'ab');
@@ -71,7 +81,7 @@ test('a listing follows the merge of concurrent copies, and not their versions',
     const key = Buffer.from(name);
     const at = { keyspace: keyspace.number, slot: slotOf(key), key };
     const merges = replicas.map((replica, index) => {
-      return replica.merge(keyspace, at, encodeObject(objects[index]!), { source: 'repair' });
+      return replica.merge(keyspace, at, encodeObject(objects[index]!), { source: 'upkeep' });
     });
     await scenario.world.settle(Promise.all(merges));
   }
@@ -103,7 +113,16 @@ test('a large transaction gives its entries final positions, so that they merge'
   await scenario.send(east, 'EVAL', "redis.call('HSET', 'cart', 'last', 1)", 0);
   await scenario.world.runFor(1_000);
   for (const name of [east, west]) {
-    const values = await scenario.send(name, 'HMGET', 'cart', 'old', 'count', 'logged', 'removed', 'last');
+    const values = await scenario.send(
+      name,
+      'HMGET',
+      'cart',
+      'old',
+      'count',
+      'logged',
+      'removed',
+      'last',
+    );
     equal(String(values), '1,16,1,,1');
   }
 });
@@ -112,7 +131,10 @@ test('a paged string and a list keep their contents when they get tables', async
   const { scenario, east, west } = await start();
   const text = 'x'.repeat(300_000);
   const items = Array.from({ length: 2_000 }, (_, at) => `item-${at}`);
-  await scenario.pipeline(east, [['SET', 'text', text], ['SET', 'list', 'a']]);
+  await scenario.pipeline(east, [
+    ['SET', 'text', text],
+    ['SET', 'list', 'a'],
+  ]);
   await scenario.world.runFor(1_000);
   await scenario.cut();
   await scenario.pipeline(east, [
@@ -122,7 +144,11 @@ test('a paged string and a list keep their contents when they get tables', async
     ['RPUSH', 'list', ...items],
     ['EXPIRE', 'list', 1_000],
   ]);
-  await scenario.pipeline(west, [['DEL', 'text'], ['DEL', 'list'], ['SADD', 'list', 'a']]);
+  await scenario.pipeline(west, [
+    ['DEL', 'text'],
+    ['DEL', 'list'],
+    ['SADD', 'list', 'a'],
+  ]);
   await heal(scenario);
   for (const name of [east, west]) {
     ok(String(await scenario.send(name, 'GET', 'text')) === `${text}y`);
@@ -139,7 +165,10 @@ test('the context of a hash stays short across crashes, and its fields stay', as
     scenario.cluster.crash(primary);
     await scenario.bringBack([primary], 'crash');
     await scenario.world.runFor(3_000);
-    await scenario.pipeline(primary, [['HSET', 'cart', field, '1'], ['HINCRBY', 'cart', 'n', 1]]);
+    await scenario.pipeline(primary, [
+      ['HSET', 'cart', field, '1'],
+      ['HINCRBY', 'cart', 'n', 1],
+    ]);
     await scenario.world.runFor(1_000);
   }
   equal(String(await scenario.send(east, 'HMGET', 'cart', 'a', 'b', 'c', 'n')), '1,1,1,3');
