@@ -23,7 +23,7 @@
 import { assert } from '../../base/assert.ts';
 import { toByteString } from '../../base/byte-strings.ts';
 import { ByteReader, ByteSpan, ByteWriter, badBytes } from '../../base/bytes.ts';
-import { isDecimal } from '../../base/decimal.ts';
+import { isDecimal } from './decimal.ts';
 import {
   type Actor,
   actorOf,

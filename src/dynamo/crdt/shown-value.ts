@@ -9,7 +9,7 @@
 // a concurrent write may remove the entry that hides them.
 
 import { badBytes } from '../../base/bytes.ts';
-import { addDecimals, subtractDecimals, toDecimal } from '../../base/decimal.ts';
+import { addDecimals, subtractDecimals, toDecimal } from '../causality/decimal.ts';
 import type { Actor } from '../causality/dot.ts';
 import {
   type Content,

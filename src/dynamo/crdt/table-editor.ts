@@ -7,8 +7,8 @@
 // An increment is the exact difference between the command's result and the number that the entries
 // stand for. So without concurrent writes, a float has the same rounding as in Redis.
 
-import { addDecimals, subtractDecimals, toDecimal } from '../../base/decimal.ts';
 import { bisect } from '../../base/lists/bisect.ts';
+import { addDecimals, subtractDecimals, toDecimal } from '../causality/decimal.ts';
 import {
   compareEntries,
   compareResets,

@@ -1,7 +1,7 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { casesOf } from '../../test/support/inputs/test-repeats.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { addDecimals, isDecimal, subtractDecimals, toDecimal } from './decimal.ts';
 
 const anyFloat = fc.double({ noNaN: true, noDefaultInfinity: true });
