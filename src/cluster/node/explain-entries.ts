@@ -1,6 +1,6 @@
 // Explains the value of an active-active key by the entries from which it is derived (crdt/).
 
-import { subtractDecimals } from '../../base/decimal.ts';
+import { subtractDecimals } from '../../dynamo/causality/decimal.ts';
 import { compareDots } from '../../dynamo/causality/dot.ts';
 import type { Entry } from '../../dynamo/causality/entry-table.ts';
 import type { Sibling } from '../../dynamo/causality/stored-object.ts';
