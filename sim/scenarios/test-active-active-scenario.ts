@@ -2,7 +2,7 @@
 
 import { ok } from 'node:assert/strict';
 import { ACTIVE_ACTIVE } from '../../src/dynamo/protocol/keyspace.ts';
-import { slotOf } from '../../src/dynamo/ring/slot.ts';
+import { orderPrimaries } from '../../src/log/leader/direct/direct-primaries.ts';
 import { NEVER_MS, RedisDataCenters } from '../cluster/data-centers.ts';
 import { ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
 
@@ -61,12 +61,11 @@ export class ActiveActiveScenario extends RedisDataCenters {
     return replies;
   }
 
-  /** Returns the primaries of a key in a data center, in the order of their preference. */
-  primariesIn(site: string, key: string): string[] {
-    const { topology } = this.cluster;
-    const members = topology.primaries(topology.keyspace(0 as never), slotOf(Buffer.from(key)));
-    const names = members.map((member) => topology.members[member]?.name as string);
-    return names.filter((name) => this.siteOf(name) === site);
+  /** Returns the nodes of a data center in the order in which they take its direct writes. */
+  primariesIn(site: string): string[] {
+    const names = this.cluster.topology.members.map(({ name }) => name);
+    const members = this.in(site).map((name) => names.indexOf(name));
+    return orderPrimaries(members).map((member) => names[member] as string);
   }
 
   /** Counts the requests that have crossed a link, and whose kinds match. */

@@ -24,8 +24,32 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read quorum grants a lock beside the leader',
     file: 'src/dynamo/replication/register/split-rules.ts',
-    text: "return 'log';",
-    becomes: 'return majority(keyspace.n);',
+    text: "return majority(n);\n  return 'log';",
+    becomes: 'return majority(n);\n  return majority(n);',
+  },
+  {
+    name: 'both sides of an active-active keyspace grant a lock',
+    file: 'src/dynamo/replication/register/split-rules.ts',
+    text: 'if (condition !== undefined) return false;',
+    becomes: '',
+  },
+  {
+    name: 'a direct write releases or extends a lock',
+    file: 'src/dynamo/replication/register/split-rules.ts',
+    text: ' || !needsLog(latest)) return true;',
+    becomes: ' || !latest.isCollection) return true;',
+  },
+  {
+    name: 'a direct write overtakes an earlier command that needs the log',
+    file: 'src/log/leader/direct/direct-batch.ts',
+    text: 'if (this.hasReturned(proposal.queue)) return REFUSED;',
+    becomes: '',
+  },
+  {
+    name: 'a direct write trusts a copy that has missed a local write',
+    file: 'src/dynamo/replication/coordinator/copy-checks.ts',
+    text: ' && !this.#differing.has(index)',
+    becomes: '',
   },
   {
     name: 'a direct expiry change is ordered by the present time',

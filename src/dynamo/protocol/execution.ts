@@ -76,6 +76,8 @@ export interface ProposalRequest {
    * outcome.
    */
   readonly directKey?: Buffer | undefined;
+  /** Whether the transaction is one command that only reads. */
+  readonly isSingleRead?: boolean | undefined;
   /** Whether the command needs no order towards the adjacent such commands on other keys. */
   readonly isOrderedByKey?: boolean | undefined;
   /**
@@ -103,8 +105,6 @@ export interface TransactionRequest extends ProposalRequest {
   readonly slot: Slot;
   readonly transaction: Payload;
   readonly issuer: Issuer;
-  /** Whether the transaction is one command that only reads. */
-  readonly isSingleRead?: boolean | undefined;
   /** Whether its connection is known to follow the slot map. */
   readonly isFromClusterClient?: boolean | undefined;
   /** Called once, and never before submit() has returned. */

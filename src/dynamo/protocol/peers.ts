@@ -117,7 +117,7 @@ export type SendRequest = (member: MemberIndex, request: Request) => Promise<Pee
 
 export type CallOptions = Pick<
   OutgoingRequest,
-  'endsOnSilence' | 'isRevocation' | 'onOpen' | 'onUnanswered'
+  'endsOnSilence' | 'isRevocation' | 'onOpen' | 'onSlow' | 'onUnanswered' | 'slowAfterMs'
 >;
 
 /** Sends a request to one member and resolves with its response. Never rejects. */

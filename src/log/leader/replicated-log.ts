@@ -191,7 +191,7 @@ export class ReplicatedLog implements LeaderPath {
     const primaries = new DirectPrimaries(context);
     this.#router = new Router({
       directPrimaries: primaries,
-      directExecutor: new DirectExecutor({ context, counters, primaries, runner, updateDirectly }),
+      directExecutor: new DirectExecutor({ ...shared, primaries, updateDirectly }),
       context,
       groups,
       leaders,

@@ -61,6 +61,7 @@ const COMMANDS = (
   const home = index < 2 ? 'east' : '';
   const sent = { command, stream: index, leftMs: 3_000, termMax, home, isLarge, cutoff, attempt };
   const homeCheck = { members: [3, 4], term: 7, epoch: 2, ageMs: 1, contexts: key, copies: key };
+  if (index === 1) return { ...sent, directKey: key };
   return index === 0 ? { ...sent, homeCheck } : sent;
 });
 
@@ -83,7 +84,9 @@ const RESULTS: Result[] = [
     foundReplies: { completeMs: 900, members: [0, 2], results: [key] },
   },
   { kind: 'failed', error: new KvorumError('CROSS_SLOT', 'why', 'Fix it.') },
-  ...(['refused', 'late', 'large', 'unknown', 'waited'] as const).map((kind) => ({ kind })),
+  ...(['refused', 'late', 'large', 'unknown', 'waited', 'needs-log'] as const).map((kind) => ({
+    kind,
+  })),
 ];
 
 test('commands and results round-trip', () => {

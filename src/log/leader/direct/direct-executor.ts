@@ -18,6 +18,7 @@ import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import type { TransactionRunner } from '../../../dynamo/protocol/execution.ts';
 import type { UpdateDirectly } from '../../../dynamo/replication/coordinator/leader-path.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import type { Groups } from '../log/groups.ts';
 import type { LogCounters } from '../log/log-counters.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { DirectBatch, sharesQuorum } from './direct-batch.ts';
@@ -39,6 +40,7 @@ const DISK_FAILURES: readonly KvorumError['code'][] = [
 export interface DirectExecutorDependencies {
   readonly context: ReplicationContext;
   readonly counters: LogCounters;
+  readonly groups: Groups;
   readonly primaries: DirectPrimaries;
   readonly runner: () => TransactionRunner | undefined;
   readonly updateDirectly: UpdateDirectly;
@@ -110,10 +112,11 @@ export class DirectExecutor {
 
   /** Ends a batch that has stored nothing. */
   #fail(batch: DirectBatch, error: unknown): void {
-    const { context, primaries } = this.#dependencies;
+    const { context, groups, primaries } = this.#dependencies;
+    const group = groups.ofSlot(batch.at.keyspace, batch.at.slot);
     logIfBug(context.log, 'a direct write failed', error);
     if (!(error instanceof KvorumError)) batch.finish({ kind: 'indeterminate' });
-    else if (DISK_FAILURES.includes(error.code) && primaries.stepBack(batch.at)) {
+    else if (DISK_FAILURES.includes(error.code) && primaries.stepBack(group)) {
       batch.finish({ kind: 'refused' });
     } else batch.fail(error);
   }

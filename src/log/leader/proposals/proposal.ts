@@ -182,6 +182,7 @@ export class Proposal {
   /** Whether repeating the proposal could repeat a write. */
   get mayHaveWritten(): boolean {
     if (this.#state === 'logged') return this.hasWritten;
+    if (this.isDirect && this.request.isSingleRead) return false;
     if (this.command.kind === 'commit') return isDeciding(this.command.request);
     return this.command.kind === 'write' || this.command.kind === 'transaction';
   }

@@ -42,6 +42,8 @@ import type { Leaders } from './leaders.ts';
 const PART_BYTES = 8 * 1024 * 1024;
 /** Minimum time between two warnings to a group. */
 const WARNING_INTERVAL_MS = 500;
+/** A healthy primary in this data center has long answered direct writes after this time. */
+const DIRECT_SLOW_MS = 100;
 
 interface ForwardingDependencies {
   readonly context: ReplicationContext;
@@ -232,10 +234,13 @@ export class Forwarding {
     };
     if (isHeld) return this.#hold(member, waiter, build);
     const budgetMs = longestMs + TRANSIT_GRACE_MS;
-    // The members of a group need no warning about a primary that is not their leader.
-    const onUnanswered = waiter.proposal.isDirect
-      ? undefined
-      : () => this.#warnMembers(group, member);
+    if (waiter.proposal.isDirect) {
+      // Only this member can tell the outcome, so the request outlasts its short pause. The
+      // probe finds out whether it is silent, so that later commands go to another primary.
+      const onSlow = () => this.#probe(member);
+      return clocks.forward(member, build, budgetMs, { slowAfterMs: DIRECT_SLOW_MS, onSlow });
+    }
+    const onUnanswered = () => this.#warnMembers(group, member);
     return clocks.forward(member, build, budgetMs, { endsOnSilence: true, onUnanswered });
   }
 
@@ -259,10 +264,12 @@ export class Forwarding {
 
   /** Lets the failure detector find out whether another member of the group is silent. */
   probeMembers(group: Group): void {
+    for (const member of group.liveOthers()) this.#probe(member);
+  }
+
+  #probe(member: MemberIndex): void {
     const { peers, requestMs } = this.#dependencies.context;
-    for (const member of group.liveOthers()) {
-      void callPeer(peers, member, { kind: 'read-clock' }, requestMs, { endsOnSilence: true });
-    }
+    void callPeer(peers, member, { kind: 'read-clock' }, requestMs, { endsOnSilence: true });
   }
 
   /** Sends a waiter, and awaits its result under this node's lease instead of a deadline. */

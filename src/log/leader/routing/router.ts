@@ -282,7 +282,8 @@ export class Router implements QueueRouter {
    * unless both go to the same local executor.
    */
   #takeWindow(queue: ClientQueue, messages: Messages, nowMs: number): number {
-    const { context, coordination, directExecutor, isAvailable, leaders } = this.#dependencies;
+    const { context, coordination, isAvailable, leaders } = this.#dependencies;
+    const { directExecutor, directPrimaries } = this.#dependencies;
     const isFollowing = !queue.isIdle;
     let firstGroup: Group | undefined;
     let isOneGroup = true;
@@ -321,7 +322,7 @@ export class Router implements QueueRouter {
       const path = mixed === undefined ? 'log' : mixed.choosePath(proposal);
       if (path === undefined) break;
       proposal.isDirect = path === 'direct';
-      const primary = proposal.isDirect ? this.#choosePrimary(proposal, nowMs) : undefined;
+      const primary = proposal.isDirect ? directPrimaries.choose(group, nowMs) : undefined;
       const ownExecutor = primary === context.view.self ? directExecutor : undefined;
       const executor = proposal.isDirect ? ownExecutor : leaders.runnerOf(group);
       const isSameExecutor = executor !== undefined && executor === queue.executor;
@@ -347,11 +348,6 @@ export class Router implements QueueRouter {
   #isActiveActive({ command, keyspace }: Proposal): boolean {
     const { view } = this.#dependencies.context;
     return usesKeys(command) && view.keyspace(keyspace).isActiveActive === true;
-  }
-
-  #choosePrimary({ command, keyspace }: Proposal, nowMs: number): MemberIndex | undefined {
-    const { slot } = command as { readonly slot: Slot };
-    return this.#dependencies.directPrimaries.choose({ keyspace, slot }, nowMs);
   }
 
   /** Counts a command that order across groups delays, unless its submitter has counted it. */

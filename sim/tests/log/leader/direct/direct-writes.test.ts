@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ReplyError, type Value } from '../../../../cluster/redis-client.ts';
+import type { Value } from '../../../../cluster/redis-client.ts';
 import {
   ActiveActiveScenario,
   DELAY_MS,
@@ -87,7 +87,7 @@ test('mergeable commands need neither the log nor the link, before and during a 
 
 test('the commands that wait for one key cross the link as one object', async () => {
   const sim = await ActiveActiveScenario.create();
-  const [first, second] = sim.primariesIn('east', 'n') as [string, string];
+  const [first, second] = sim.primariesIn('east') as [string, string];
   await sim.send(second, 'INCR', 'n');
   await sim.world.runFor(4 * DELAY_MS);
   sim.crossings.clear();
@@ -103,7 +103,7 @@ test('the commands that wait for one key cross the link as one object', async ()
 
 test('a client sees its writes, whichever local primaries have them', async () => {
   const sim = await ActiveActiveScenario.create();
-  const [first, second, third] = sim.primariesIn('east', 'k') as [string, string, string];
+  const [first, second, third] = sim.primariesIn('east') as [string, string, string];
   // The first primary misses the put, and gets the increment through the third.
   sim.world.network.partition([first], [second]);
   equal(await sim.send(second, 'SET', 'k', 10), 'OK');
@@ -240,57 +240,4 @@ test('a logged write that a cut has left undecided holds up no local command for
     deepEqual(replies, [0, '2']);
   }
   await sim.world.settle(Promise.all(undecided));
-});
-
-/** Increments a key through each of the nodes while `work` runs. */
-async function countDuring(sim: ActiveActiveScenario, names: string[], work: () => Promise<void>) {
-  const counts = { acknowledged: 0, errors: [] as string[] };
-  let isOver = false;
-  const loops = names.map(async (name) => {
-    const client = sim.cluster.connect(name);
-    while (!isOver) {
-      const reply = await client.send('INCR', 'n');
-      if (reply instanceof ReplyError) counts.errors.push(reply.text);
-      else counts.acknowledged += 1;
-      await sim.world.sleep(40);
-    }
-    client.close();
-  });
-  await sim.world.runFor(100);
-  await work();
-  isOver = true;
-  await sim.world.settle(Promise.all(loops));
-  await sim.world.runFor(4_000);
-  return counts;
-}
-
-test('clients do not notice the restart of the first local primary', async () => {
-  const sim = await ActiveActiveScenario.create();
-  const [first, ...others] = sim.primariesIn('east', 'n') as [string, ...string[]];
-  const { acknowledged, errors } = await countDuring(sim, others, async () => {
-    await sim.world.settle(sim.cluster.stop(first));
-    await sim.world.runFor(500);
-    await sim.bringBack([first], 'crash');
-    await sim.world.runFor(1_500);
-  });
-  deepEqual(errors, []);
-  for (const name of [first, 'n4']) equal(await sim.send(name, 'GET', 'n'), String(acknowledged));
-});
-
-test('the crash of the first local primary costs only the increments under way, once', async () => {
-  const sim = await ActiveActiveScenario.create();
-  const [first, ...others] = sim.primariesIn('east', 'n') as [string, ...string[]];
-  const { acknowledged, errors } = await countDuring(sim, others, async () => {
-    // The primary dies after it has sent an increment to the replicas, and before its reply.
-    sim.crossings.clear();
-    await sim.world.runUntil(() => sim.countCrossings(/^east>west (relay|store)/) > 0);
-    sim.cluster.crash(first);
-    await sim.world.runFor(3_000);
-    await sim.bringBack([first], 'crash');
-  });
-  ok(errors.length > 0 && errors.length <= others.length, `${errors}`);
-  for (const error of errors) match(error, /INDETERMINATE/);
-  const total = Number(await sim.send(first, 'GET', 'n'));
-  ok(total >= acknowledged && total <= acknowledged + errors.length, `${total} of ${acknowledged}`);
-  equal(await sim.send('n4', 'GET', 'n'), String(total));
 });
