@@ -47,7 +47,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a direct write trusts a copy that has missed a local write',
-    file: 'src/dynamo/replication/coordinator/copy-checks.ts',
+    file: 'src/dynamo/replication/direct/copy-checks.ts',
     text: ' && !this.#differing.has(index)',
     becomes: '',
   },

@@ -278,7 +278,7 @@ export class ClusterMap implements ClusterView {
     const { name } = this.keyspace(number);
     if (this.#awaitsRelease(number)) {
       const release = formatRelease(ACTIVE_ACTIVE_RELEASE);
-      const why = `keyspace "${name}" is active-active, which needs release ${release} on all nodes`;
+      const why = `keyspace "${name}" is active-active, and needs release ${release} on all nodes`;
       const fix = 'Nothing was done. Start the nodes that have never run, and upgrade the others.';
       throw new KvorumError('NOT_ENOUGH_REPLICAS', why, fix);
     }

@@ -18,6 +18,7 @@ import type { ReplicationRequest, Reply } from '../protocol/messages/messages.ts
 import type { SendRequest } from '../protocol/peers.ts';
 import { Coordinator } from './coordinator/coordinator.ts';
 import type { LeaderPath } from './coordinator/leader-path.ts';
+import { DirectUpdates } from './direct/direct-updates.ts';
 import { FastPath } from './fast-path/fast-path.ts';
 import { Leases } from './leases/leases.ts';
 import { CorruptionRepairer } from './repair/corruption-repair.ts';
@@ -93,6 +94,7 @@ export function completeContext<Loaded extends ReplicaContext>(
 export class Replication {
   readonly coordinator: Coordinator;
   readonly fastPath: FastPath;
+  readonly directUpdates: DirectUpdates;
   readonly repairs: RepairScheduler;
   readonly #context: ReplicationContext;
   readonly #leases: Leases;
@@ -111,6 +113,7 @@ export class Replication {
     this.#context = context;
     this.coordinator = new Coordinator(context, dependencies);
     this.fastPath = new FastPath(context, this.coordinator, dependencies.meters);
+    this.directUpdates = new DirectUpdates(context, this.coordinator);
     this.#delivery = new HintDelivery(context);
     this.repairs = new RepairScheduler(context, {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
@@ -193,6 +196,12 @@ export class Replication {
   /** Leaves all open purges, whose members may differ in a new topology. */
   leavePurges(): void {
     this.#purges.leaveAll();
+  }
+
+  /** Sends the open batches. Call this before routing switches to a new topology. */
+  closeBatches(): void {
+    this.fastPath.renew();
+    this.directUpdates.stores.sendAll();
   }
 
   /** Updates the components after routing has switched to a new topology. */

@@ -188,7 +188,8 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   get isOrderedByKey(): boolean {
     const { command, keyspace, store } = this.call;
     const { isPlain, multi, script } = this.#work;
-    if (isPlain || this.directKey !== undefined) return true;
+    if (isPlain) return true;
+    if (this.directKey !== undefined) return true;
     if ((multi ?? script ?? command.keys.find ?? this.#message.otherSlot) !== undefined)
       return false;
     return keyspaceAt(store.keyspaces, keyspace)?.order === 'key';

@@ -166,7 +166,7 @@ export class Components {
     this.merger = new Merger(host);
     const clocks = new LeaderClocks(context);
     const updateDirectly: UpdateDirectly = (update) => {
-      return this.replication.coordinator.directUpdates.run(update);
+      return this.replication.directUpdates.run(update);
     };
     this.log = new ReplicatedLog(context, { clocks, merger: this.merger, updateDirectly }, options);
     const flushes = new FlushMember(context);
@@ -274,13 +274,16 @@ export class Components {
   }
 
   #createLearner(): TopologyLearner {
-    const { fastPath } = this.replication;
+    const { replication } = this;
     return new TopologyLearner({
       map: this.map,
       host: this.host,
       context: this.context,
-      replication: this.replication,
-      onSwap: { before: () => fastPath.renew(), after: (old) => this.#followTopology(old) },
+      replication,
+      onSwap: {
+        before: () => replication.closeBatches(),
+        after: (old) => this.#followTopology(old),
+      },
       announce: () => this.gossip.announce(),
       passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
       passFormerBarriers: () => this.log.passFormerBarriers(),

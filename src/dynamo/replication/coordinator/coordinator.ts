@@ -15,7 +15,7 @@
 // A write that depends on the old value goes to the replicated log
 // (leader/replicated-log.ts). Without a majority it is a direct write: the first live
 // primary reads whom it can, and continues like PUT, if register/split-rules.ts allows that. In an
-// active-active keyspace, such writes are always direct (direct-updates.ts).
+// active-active keyspace, such writes are always direct (direct/direct-updates.ts).
 //
 // This file routes requests. request-placement.ts finds their replicas and quorums, and
 // coordinated-writes.ts runs a write once it has reached its coordinator.
@@ -70,7 +70,6 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { hasPagedString } from '../strings/string-assembly.ts';
 import { StringReads } from '../strings/string-reads.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
-import { DirectUpdates } from './direct-updates.ts';
 import { type MayEvict, type Tombstone, writeEviction } from './eviction-write.ts';
 import type { LeaderPath, Routing } from './leader-path.ts';
 import { editOptimistically } from './optimistic-edits.ts';
@@ -98,7 +97,6 @@ export class Coordinator {
   readonly ownDisk: DeadlineSweep;
   readonly #writer: CoordinatedWrites;
   readonly stores: StoreBatches;
-  readonly directUpdates: DirectUpdates;
   readonly #log: LeaderPath;
   readonly #strings: StringReads;
 
@@ -116,7 +114,6 @@ export class Coordinator {
     const { ownDisk, reader, stores } = this;
     const dependencies = { merger, placement: this.#placement, reader, ownDisk, stores };
     this.#writer = new CoordinatedWrites(context, dependencies);
-    this.directUpdates = new DirectUpdates(context, { ...dependencies, writer: this.#writer });
   }
 
   /** See writeEviction(). */
@@ -395,6 +392,8 @@ export class Coordinator {
 
   isExclusivePut: RequestPlacement['isExclusivePut'] = (...put) =>
     this.#placement.isExclusivePut(...put);
+
+  readIntoCopy: CoordinatedWrites['readIntoCopy'] = (...read) => this.#writer.readIntoCopy(...read);
 
   learn: CoordinatedWrites['learn'] = (keyspace, at) => this.#writer.learn(keyspace, at);
 

@@ -194,7 +194,6 @@ export class FastPath implements FastPathRequests {
   renew(): void {
     this.sets.reset();
     this.#coordinator.stores.sendAll();
-    this.#coordinator.directUpdates.stores.sendAll();
   }
 
   /** Returns why no request of this kind can currently be batched, or undefined if it can be. */

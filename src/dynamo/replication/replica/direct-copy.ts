@@ -1,5 +1,5 @@
-// The local copy of a key in an active-active keyspace, while a batch of direct writes changes it in
-// memory. Each write gets its own dot, and only the last object is stored and replicated.
+// The local copy of a key in an active-active keyspace, while a batch of direct writes changes it
+// in memory. Each write gets its own dot, and only the last object is stored and replicated.
 //
 // The owner holds the key lock from the first write until it has stored that object.
 

@@ -1,6 +1,6 @@
 // Runs the mergeable commands of an active-active keyspace on a primary of their key, without a
 // leader. The commands that wait for one key form a batch, which costs one read and one write of
-// the local replicas (replication/coordinator/direct-updates.ts). Keys do not wait for each other.
+// the local replicas (replication/direct/direct-updates.ts). Keys do not wait for each other.
 //
 //   key a:  [INCR INCR EXPIRE] running    INCR INCR waiting
 //   key b:  [HSET] running

@@ -125,15 +125,12 @@ export class Forwarding {
       return;
     }
     leaders.forget(group, member);
-    const wasSent = response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
+    const wasSent = mayHaveArrived(response);
     const open = wasSent ? await lookUp(sent) : proposals;
     if (wasSent && isLinearizable && open.some((proposal) => proposal.mayHaveWritten)) {
       await this.#outlast(group, termMax, open);
     }
-    for (const proposal of open) {
-      if (wasSent) proposal.abandon();
-      else proposal.refuse();
-    }
+    returnOrAbandon(open, wasSent);
   }
 
   /**
@@ -157,11 +154,7 @@ export class Forwarding {
       for (const [index, result] of results.entries()) proposals[index]?.conclude(result);
       return results.some(({ kind }) => kind !== 'refused');
     }
-    const wasSent = response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
-    for (const proposal of proposals) {
-      if (wasSent) proposal.abandon();
-      else proposal.refuse();
-    }
+    returnOrAbandon(proposals, mayHaveArrived(response));
     return false;
   }
 
@@ -384,6 +377,18 @@ export class Forwarding {
     this.#unfetched.set(token, results.subarray(PART_BYTES));
     clock.after(requestMs + transferMs(PART_BYTES), () => this.#unfetched.delete(token));
     return { results: results.subarray(0, PART_BYTES), token };
+  }
+}
+
+/** Whether the commands of a message without results may have been executed. */
+function mayHaveArrived(response: PeerResponse): boolean {
+  return response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
+}
+
+function returnOrAbandon(proposals: readonly Proposal[], wasSent: boolean): void {
+  for (const proposal of proposals) {
+    if (wasSent) proposal.abandon();
+    else proposal.refuse();
   }
 }
 

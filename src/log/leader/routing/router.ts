@@ -486,7 +486,7 @@ function addToMessage(
   proposal: Proposal,
 ): number {
   const bytes = sizeOf(proposal.command);
-  // A primary runs the direct writes of all its groups, so any of these groups may name the message.
+  // A primary runs the direct writes of all its groups, so they can share one message.
   const name = primary === undefined ? group : `${proposal.keyspace}:${primary}`;
   const message = messages.get(name);
   if (message === undefined) messages.set(name, { group, primary, proposals: [proposal], bytes });

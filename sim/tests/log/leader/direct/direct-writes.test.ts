@@ -195,10 +195,10 @@ test('what cannot merge is refused during a cut, and writes nothing', async () =
   await sim.cut();
   sim.crossings.clear();
   const lines = [
-    ...['SET s 2 XX', 'SET s 2 GET', 'SET s 2 IFEQ 1', 'GETSET s 2', 'GETDEL s', 'APPEND s 2'],
-    ...['MSETNX x 1 y 1', 'RENAME s x', 'HSETNX h f 1', 'SPOP m', 'ZPOPMIN z', 'ZADD z GT 2 a'],
-    ...['RPUSH l b', 'LPOP l', 'DEL l', 'XADD x * f 1', 'JSON.SET x $ 1', 'EVAL return(1) 1 s'],
-  ];
+    ['SET s 2 XX', 'SET s 2 GET', 'SET s 2 IFEQ 1', 'GETSET s 2', 'GETDEL s', 'APPEND s 2'],
+    ['MSETNX x 1 y 1', 'RENAME s x', 'HSETNX h f 1', 'SPOP m', 'ZPOPMIN z', 'ZADD z GT 2 a'],
+    ['RPUSH l b', 'LPOP l', 'DEL l', 'XADD x * f 1', 'JSON.SET x $ 1', 'EVAL return(1) 1 s'],
+  ].flat();
   for (const line of lines) {
     match(errorOf(await sim.send('n2', ...line.split(' '))), /needs a majority/, line);
   }
@@ -221,7 +221,7 @@ test('what cannot merge is refused during a cut, and writes nothing', async () =
   );
 });
 
-test('a logged write that a cut has left undecided holds up no local command for long', async () => {
+test('a logged write that a cut leaves undecided holds up no local command for long', async () => {
   const sim = await ActiveActiveScenario.create();
   await sim.send('n1', 'RPUSH', 'elect', 'a leader');
   await sim.send('n1', 'HSET', 'h', 'a', 1);

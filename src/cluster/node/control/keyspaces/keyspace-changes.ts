@@ -178,7 +178,7 @@ export class KeyspaceChanges {
 
   /**
    * Changes a keyspace. Rejects with NO_SUCH_KEYSPACE, BAD_OPTION, CONFIRMATION_REQUIRED,
-   * PLACEMENT_IMPOSSIBLE, LEVEL_IMPOSSIBLE, NOT_UPGRADED, NO_ANSWER, or any error that `change` throws.
+   * PLACEMENT_IMPOSSIBLE, LEVEL_IMPOSSIBLE, NOT_UPGRADED, NO_ANSWER, or the errors of `change`.
    */
   async alter(
     name: string,

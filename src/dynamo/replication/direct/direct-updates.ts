@@ -18,26 +18,17 @@ import {
   intersects,
   type QuorumRequirement,
 } from '../../protocol/quorum-requirement.ts';
-import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import type { DirectOutcome, DirectUpdate } from '../coordinator/leader-path.ts';
 import { availableFor, type LocatedKey, lacksRoom, listAttainable } from '../quorum/located-key.ts';
-import type { QuorumReader } from '../quorum/quorum-reader.ts';
 import { ReplicatedWrite } from '../quorum/replicated-write.ts';
-import type { RequestPlacement } from '../quorum/request-placement.ts';
+import { RequestPlacement } from '../quorum/request-placement.ts';
 import { sendAcrossDataCenters } from '../quorum/sloppy-quorum-write.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DirectCopy } from '../replica/direct-copy.ts';
 import type { LocallyAppliedWrite } from '../replica/write-builder.ts';
-import type { CoordinatedWrites } from './coordinated-writes.ts';
 import { CopyChecks } from './copy-checks.ts';
-import type { DirectOutcome, DirectUpdate } from './leader-path.ts';
-
-interface DirectUpdateDependencies {
-  readonly placement: RequestPlacement;
-  readonly reader: QuorumReader;
-  readonly writer: CoordinatedWrites;
-  readonly ownDisk: DeadlineSweep;
-}
 
 const REFUSED: DirectOutcome = { kind: 'refused' };
 const LATE: DirectOutcome = { kind: 'late' };
@@ -47,13 +38,15 @@ export class DirectUpdates {
   /** Unlike the batches of other writes, these also go to other data centers. */
   readonly stores: StoreBatches;
   readonly #context: ReplicationContext;
-  readonly #dependencies: DirectUpdateDependencies;
+  readonly #coordinator: Coordinator;
+  readonly #placement: RequestPlacement;
   readonly #checks: CopyChecks;
 
-  constructor(context: ReplicationContext, dependencies: DirectUpdateDependencies) {
+  constructor(context: ReplicationContext, coordinator: Coordinator) {
     this.#context = context;
-    this.#dependencies = dependencies;
-    this.#checks = new CopyChecks(context, dependencies.reader.hedger);
+    this.#coordinator = coordinator;
+    this.#placement = new RequestPlacement(context);
+    this.#checks = new CopyChecks(context, coordinator.reader.hedger);
     this.stores = new StoreBatches(context, {
       crossesLinks: true,
       sendRequest: (members, call) => sendAcrossDataCenters(context, members, call),
@@ -67,7 +60,7 @@ export class DirectUpdates {
     // An update that waits for the switch is not registered, because the switch would wait for it.
     const switching = primarySwitch.whenCompleted(at);
     if (switching !== undefined) await switching;
-    const located = this.#dependencies.placement.locatedAt(view.keyspace(at.keyspace, at.slot), at);
+    const located = this.#placement.locatedAt(view.keyspace(at.keyspace, at.slot), at);
     const outcome = this.#run(update, located);
     if (located.holders !== located.primaries) primarySwitch.addWrite(outcome);
     return await outcome;
@@ -75,7 +68,7 @@ export class DirectUpdates {
 
   async #run(update: DirectUpdate, located: LocatedKey): Promise<DirectOutcome> {
     const { replica, stalls, view } = this.#context;
-    const { placement } = this.#dependencies;
+    const placement = this.#placement;
     const need = placement.needOfWrite(update, located);
     if (!placement.isPrimary(located) || this.#awaitsFirstContact(located, need)) return REFUSED;
     const attainable = listAttainable(view, located, need);
@@ -111,14 +104,15 @@ export class DirectUpdates {
 
   /** Brings the local copy up to date. Resolves with false if too few replicas respond. */
   #read({ deadlineMs, home }: DirectUpdate, located: LocatedKey): Promise<boolean> {
-    const { placement, writer } = this.#dependencies;
+    const placement = this.#placement;
     const r = placement.needOfRead({ home }, located);
     const w = placement.needOfSide({ home }, located.keyspace);
     const need = placement.limitedToAlive(intersects(r, w, located.keyspace) ? r : w, located);
     const read = async () => {
       // A limited requirement has no substitutes, which a replica that hangs makes necessary.
       const wanted = r[0]?.orMajority !== undefined && need[0]?.needed === r[0].needed ? r : need;
-      return (await writer.readIntoCopy(located, { need: wanted, deadlineMs })).kind === 'read';
+      const result = await this.#coordinator.readIntoCopy(located, { need: wanted, deadlineMs });
+      return result.kind === 'read';
     };
     if (need.length > 1) return read();
     return new Promise((resolve) => {
@@ -132,7 +126,7 @@ export class DirectUpdates {
     need: QuorumRequirement,
   ): MaybePromise<DirectOutcome> {
     const { clock, requestMs, view } = this.#context;
-    const { ownDisk } = this.#dependencies;
+    const { ownDisk } = this.#coordinator;
     const deadlineMs = clock.monotonicMs() + requestMs + transferMs(applied.object.length);
     const quorum = { keyspace, slot: at.slot, holders, own: view.self, need, ownDisk };
     const options = { at, deadlineMs, batches: this.stores, ...quorum };
