@@ -1,5 +1,5 @@
-// Uses an active-active keyspace on real nodes through HTTP, the TypeScript client, the command line
-// and the console, and moves its keys to and from Redis.
+// Uses an active-active keyspace on real nodes through HTTP, the TypeScript client, the command
+// line and the console, and moves its keys to and from Redis.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -19,7 +19,8 @@ import { NO_BYTES } from './tree/node.ts';
 import { ABSENT_PAGES, type PageNumber } from './tree/pages.ts';
 import { ELEMENT_BYTES_MAX } from './unpaged-heads.ts';
 
-const TOO_LARGE = `collection over the ${ELEMENT_BYTES_MAX / 1024} KiB of an active-active keyspace`;
+const LIMIT_KIB = ELEMENT_BYTES_MAX / 1024;
+const TOO_LARGE = `collection over the ${LIMIT_KIB} KiB of an active-active keyspace`;
 const EXPIRING_FIELDS = 'hash with expiring fields, which an active-active keyspace does not have';
 
 /** Whether the value of a collection (envelope.ts) should be mergeable, but is not. */

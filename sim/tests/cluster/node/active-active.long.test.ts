@@ -24,7 +24,7 @@ import { FeedConsumer } from '../../../workloads/feed-consumer.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE.number;
 
-test('the status, the feed, an index, counts and a backup follow a cut and its merge', async (t) => {
+test('the status, the feed, an index, counts and a backup follow a cut and a merge', async (t) => {
   const sim = await MergeScenario.begin();
   const { world } = sim;
   const node = sim.node(EAST);
@@ -113,7 +113,7 @@ test('the status, the feed, an index, counts and a backup follow a cut and its m
   });
 });
 
-test('a caching client learns of an earlier write that is merged into what it has read', async () => {
+test('a caching client learns of an earlier write that is merged into its value', async () => {
   const sim = await MergeScenario.begin();
   const { world } = sim;
   const client = sim.cluster.connect(EAST);

@@ -65,7 +65,7 @@ function countResult({ keys, exceptions }: BatchResult, keyspace: string): Resto
       );
     }
     if (exception === 'unmergeable') {
-      const why = `the active-active keyspace "${keyspace}" cannot store a collection of the backup`;
+      const why = `the active-active keyspace "${keyspace}" cannot store a saved collection`;
       throw badOption(why, 'Restore it into a keyspace without this preset.');
     }
     if (exception === 'kept') countOutcome(counts, 'left');

@@ -27,8 +27,9 @@ export async function refuseUnmergeableKeys(
     }
   }
   if (refused.count === 0) return;
+  const keys = refused.lines().join(', ');
   throw badOption(
-    `the keyspace "${saved.name}" cannot store all keys of the backup: ${refused.lines().join(', ')}`,
+    `the keyspace "${saved.name}" cannot store all keys of the backup: ${keys}`,
     'Nothing was changed. Select the other keys with --match, or restore --into a keyspace ' +
       'without this preset.',
   );

@@ -263,8 +263,8 @@ function formatRejections({ majority, mergeable, reads, strings, writes }: Statu
     const isTotal = majority?.reads === 'none' && majority.writes === 'none';
     const others = isTotal ? 'commands that need a majority' : 'some commands that need a majority';
     const merges = mergeable?.reads === 'all' && mergeable.writes === 'all';
-    const served = `plain strings${merges ? ' and the mergeable commands of active-active keyspaces' : ''}`;
-    return `${served} are served, but ${others} are refused`;
+    const further = merges ? ' and the mergeable commands of active-active keyspaces' : '';
+    return `plain strings${further} are served, but ${others} are refused`;
   }
   if (reads === 'none' && writes === 'none') return 'reads and writes are refused';
   if (reads === writes) return 'some slots lack a quorum';

@@ -34,7 +34,7 @@ function stateOf({ isClosed, pushes }: RedisClient): string {
   return isClosed ? 'closed' : pushes.map((push) => push.at(-1)).join();
 }
 
-test('events reach near subscribers at once, also when a cut begins and while it lasts', async () => {
+test('events reach near subscribers at once, also when a cut begins and during it', async () => {
   const sim = await start('KA');
   const subscribers = [
     await subscribe(sim, 'n1', '__keyspace@0__:cart'),
