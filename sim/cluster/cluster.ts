@@ -204,7 +204,7 @@ export class SimCluster {
     return layouts.length === 1 || (slotCounts[index] ?? 0) > 0;
   }
 
-  /** Whether there is a slot of which all the named nodes are primaries. */
+  /** Whether a keyspace in use has a slot of which all the named nodes are primaries. */
   shareSlots(...names: readonly string[]): boolean {
     const { members, layouts } = this.topology;
     const indices = names.map((name) => members.findIndex((each) => each.name === name));
@@ -212,6 +212,7 @@ export class SimCluster {
       indices.every((each) => primaries.includes(each));
     return layouts.some((layout) => {
       return layout.keyspaces.some((keyspace) => {
+        if (keyspace.isDropped) return false;
         return layout.listsOf(keyspace).some(({ primaries }) => isShared(primaries));
       });
     });
