@@ -34,7 +34,7 @@ export interface Family {
   diverges?(words: Words): boolean;
   /** Set if the reference server has other errors than Redis, so no command may be malformed. */
   readonly isNeverDamaged?: boolean;
-  /** Whether the family runs in an active-active database too. By default, only before a release. */
+  /** Whether it runs in an active-active database too. By default, only before a release. */
   readonly runsActiveActive?: boolean;
 }
 

@@ -68,10 +68,10 @@ export async function runLocalRead(
   const turn = call.proposal?.whenFirst();
   if (turn !== undefined) await turn;
   const nowMs = call.store.wallMs();
-  const fetch = new KeyFetch(call, keys);
-  while (!fetch.isDone) await fetch.fetchNext();
-  if (fetch.unanswered !== undefined) return fetch.unanswered;
-  const execution = new FetchedKeys(keyspace, fetch.outcomes, nowMs);
+  const keyFetch = new KeyFetch(call, keys);
+  while (!keyFetch.isDone) await keyFetch.fetchNext();
+  if (keyFetch.unanswered !== undefined) return keyFetch.unanswered;
+  const execution = new FetchedKeys(keyspace, keyFetch.outcomes, nowMs);
   return runTransaction(trialDependenciesOf(call), message, execution);
 }
 

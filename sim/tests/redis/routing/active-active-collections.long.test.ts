@@ -290,6 +290,28 @@ test('a merge may exceed the limit, and then only growth is refused, on both pat
   deepEqual(await run(sim, WEST, ...allowed), [0, 1, 1, 199]);
 });
 
+test('long transactions on both sides of a cut merge, up to their limit', async () => {
+  const sim = await start(9);
+  await succeed(sim, EAST, 'HSET h n 0 gone 1');
+  await sim.world.runFor(1_000);
+  await sim.cutOff(sim.in('west'), 'cut');
+  for (const node of [EAST, WEST]) {
+    const fields = Array.from({ length: 300 }, (_, at) => `${node}:${at}`);
+    const writes = fields.flatMap((field) => [`HSET h ${field} 1`, 'HINCRBY h n 1']);
+    const rest = ['EXPIRE h 1000', `HDEL h gone ${node}:7`, 'HGET h n', 'HLEN h'];
+    const replies = await run(sim, node, 'MULTI', ...writes, ...rest, 'EXEC');
+    deepEqual((replies.at(-1) as Value[]).slice(-5), [300, 1, 2, '300', 300]);
+  }
+  const value = 'v'.repeat(120_000);
+  const renewals = Array<string>(300).fill('EXPIRE large 1000');
+  const tooLong = await run(sim, EAST, 'MULTI', `HSET large f ${value}`, ...renewals, 'EXEC');
+  match(errorOf(tooLong.at(-1)), /NOT_ENOUGH_REPLICAS/);
+  await sim.bringBack(sim.in('west'), 'cut');
+  await sim.world.runFor(20_000);
+  const reads = ['HLEN h', 'HGET h n', 'HEXISTS h n4:7', 'EXISTS large'];
+  for (const node of [EAST, WEST]) deepEqual(await run(sim, node, ...reads), [599, '600', 0, 0]);
+});
+
 test('fields cannot expire, and lists, streams and documents keep their pages', async () => {
   const sim = await start(8);
   await succeed(sim, EAST, 'HSET h f 1');
