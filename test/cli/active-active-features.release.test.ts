@@ -125,7 +125,7 @@ test('keys move between Redis and an active-active keyspace', requires('redis8')
     await call(redis, 'HINCRBY', 'hash', 'count', 2);
     await call(redis, 'SADD', 'set', 'added');
     await kvorum(['export', 'changes.jsonl', '--follow', '--until-caught-up', '--url', url]);
-    await kvorum(['import', 'changes.jsonl', '--mirror', '--url', source.url]);
+    await kvorum(['import', 'changes.jsonl', '--overwrite', '--url', `${source.url}/0`]);
     await expectCopy();
   });
 
