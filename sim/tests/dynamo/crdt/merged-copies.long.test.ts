@@ -160,7 +160,7 @@ test('a paged string and a list keep their contents when they get tables', async
 
 test('the context of a hash stays short across crashes, and its fields stay', async () => {
   const { scenario, east } = await start();
-  const [primary] = scenario.primariesIn('east', 'cart') as [string];
+  const [primary] = scenario.primariesIn('east') as [string];
   for (const field of ['a', 'b', 'c']) {
     scenario.cluster.crash(primary);
     await scenario.bringBack([primary], 'crash');
