@@ -262,7 +262,7 @@ test('a read that hangs delays only its own request, which other replicas then s
   deepEqual(order, ['fast', 'slow']);
 });
 
-test('reads that queue for a healthy disk stay on the fast path, but not for a slow disk', async () => {
+test('reads that queue for a disk stay on the fast path, unless the disk is slow', async () => {
   const cold = await ColdCluster.start(3);
   const [queued, slow, frozen] = [keysOf('queued', 60), keysOf('slow', 12), keysOf('frozen', 12)];
   await cold.write('n1', [...queued, ...slow, ...frozen], BLOCK_BYTES);
