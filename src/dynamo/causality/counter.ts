@@ -49,12 +49,13 @@ import {
   originOf,
 } from './origin.ts';
 import { closed, trimmed } from './pruning.ts';
-import type {
-  Contribution,
-  Counter,
-  CounterOrder,
-  Sibling,
-  StoredObject,
+import {
+  type Contribution,
+  type Counter,
+  type CounterOrder,
+  hasTable,
+  type Sibling,
+  type StoredObject,
 } from './stored-object.ts';
 import { isStub } from './stub.ts';
 import { covers, descends, mergeVectors, type VersionVector } from './version-vector.ts';
@@ -266,22 +267,26 @@ function byActor(a: Contribution, b: Contribution): number {
 /**
  * Closes the context of an object that all `primaries` have confirmed (pruning.ts). Returns the
  * object itself if there is nothing to close.
+ *
+ * The context of a table stays open. A crashed process's write may still arrive, and a closed
+ * context would drop its entries, although the entries that they have replaced are gone too.
  */
 export function withClosedContext(
   object: StoredObject,
   primaries: readonly number[],
 ): StoredObject {
+  if (hasTable(object)) return object;
   const { siblings } = object;
   const context = closed(
     object.context,
-    [...siblings, ...siblings.flatMap(lastIncrementIn), ...siblings.flatMap(versionsIn)],
+    [...siblings, ...siblings.flatMap(lastIncrementIn)],
     primaries,
   );
   if (context === object.context) return object;
   return { context, siblings: siblings.map((sibling) => withoutOldActors(sibling, context)) };
 }
 
-/** Returns the concurrent writes that a sibling with a table combines. Each may become its dot. */
+/** Returns the concurrent writes that a sibling with a table combines. */
 function versionsIn({ table, time }: Sibling): { readonly dot: Dot }[] {
   return table === undefined ? [] : decodeTable(table, time).versions.map((dot) => ({ dot }));
 }

@@ -7,8 +7,8 @@
 // carries on the floors that it has seen. A purge forgets a floor only when every write that is
 // still to come has seen the floor.
 //
-// The context of a table is never cut (causality/pruning.ts), because that would revive elements.
-// A sibling without a table is its own floor, so the cut of its context is harmless.
+// The context of a table is never pruned (causality/pruning.ts): a cut would revive elements, and
+// closing could lose them. A sibling without a table is its own floor, so pruning is harmless.
 
 import { compareDots, type Dot } from '../causality/dot.ts';
 import {

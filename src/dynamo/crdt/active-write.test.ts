@@ -171,15 +171,14 @@ test('the resets of totals that still grow are kept beyond that limit', () => {
   deepEqual(new Set(Object.values(read(merged))), new Set(['1']));
 });
 
-test('a context closes although elements have the dots of earlier incarnations', () => {
-  let object = EMPTY_OBJECT;
-  for (const incarnation of [1, 2, 3]) {
-    object = setFields(object, actorOf(1, incarnation), { [`f${incarnation}`]: 'v' });
-  }
-  const closed = decodeObject(encodeObject(withClosedContext(object, [1])));
-  equal(closed.context.length, 1);
-  const merged = mergeStored(closed, setFields(object, WEST, { g: 'v' }));
-  deepEqual(Object.keys(read(merged)), ['f1', 'f2', 'f3', 'g']);
+test("a crashed process's late write takes no element and no total with it", () => {
+  const restarted = actorOf(1, 2);
+  const acknowledged = incrementFields(setFields(EMPTY_OBJECT, EAST, { f: 'a' }), EAST, { n: '9' });
+  const late = incrementFields(setFields(acknowledged, EAST, { f: 'b' }), EAST, { n: '10' });
+  const confirmed = setFields(acknowledged, restarted, { g: 'v' });
+  const west = setFields(mergeStored(confirmed, late), WEST, { h: 'v' });
+  const merged = mergeStored(withClosedContext(confirmed, [1, 2]), west);
+  deepEqual(read(merged), { f: 'b', n: '10', g: 'v', h: 'v' });
 });
 
 test('a context has seen a merged value only if it has seen each concurrent write', () => {

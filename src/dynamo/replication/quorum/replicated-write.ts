@@ -2,7 +2,7 @@
 // whether a put with W copies is settled or must be repeated (register/put-rules.ts).
 
 import { KvorumError } from '../../../base/errors.ts';
-import { decodeObject } from '../../causality/object-format.ts';
+import { decodeObject, TABLE_FORMAT } from '../../causality/object-format.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
 import { type Rank, rankOf } from '../../causality/rank.ts';
 import { descends } from '../../causality/version-vector.ts';
@@ -66,7 +66,9 @@ export class ReplicatedWrite extends SloppyQuorumWrite<StoreReport> {
     this.#options = options;
     this.#others = options.holders.filter((member) => member !== options.own);
     this.#isUnanimous =
-      hasEarlierIncarnations(localWrite.context) && !isMoving(context.view, options);
+      hasEarlierIncarnations(localWrite.context) &&
+      localWrite.object[0] !== TABLE_FORMAT &&
+      !isMoving(context.view, options);
   }
 
   /** Sends the object to all other primaries. Resolves when W copies are durable. */
