@@ -119,7 +119,9 @@ async function listRange(
   const { view } = context;
   const { from, count, deadlineMs, pattern, type, lastSlot = SLOT_COUNT - 1 } = page;
   assert(from.slot <= lastSlot, 'a listing begins within its slots');
-  const { number, r: level } = keyspace;
+  const { copies, isActiveActive, number, r } = keyspace;
+  // A flush must also find the keys that only another data center has so far.
+  const level = page.includesStale && isActiveActive && copies !== undefined ? 'each-quorum' : r;
   const need = requirementOf(keyspace, { letter: 'R', level, home: view.dataCenterOf(view.self) });
   const primaries = view.primaries(keyspace, from.slot);
   const toSlot = Math.min(lastSlot, rangeEnd(view, keyspace, from.slot)) as Slot;

@@ -241,3 +241,20 @@ test('a logged write that a cut leaves undecided holds up no local command for l
   }
   await sim.world.settle(Promise.all(undecided));
 });
+
+test('FLUSHDB fails during a cut, because the other side may have further keys', async () => {
+  const sim = await ActiveActiveScenario.create({ east: 2, west: 1 });
+  await sim.cut();
+  equal(await sim.send('n3', 'SET', 'k', 'v'), 'OK');
+  match(errorOf(await sim.send('n1', 'FLUSHDB')), /at least 0 keys were deleted/);
+});
+
+test('FLUSHDB removes the keys of all data centers while a node is down', async () => {
+  const sim = await ActiveActiveScenario.create({ east: 3, west: 1 });
+  sim.world.network.partition(['n3'], ['n1', 'n2', 'n4']);
+  await sim.world.runFor(10_000);
+  equal(await sim.send('n4', 'HSET', 'k', 'f', 'v'), 1);
+  equal(await sim.send('n1', 'FLUSHDB'), 'OK');
+  await sim.world.runFor(2 * DELAY_MS);
+  for (const name of ['n1', 'n4']) equal(await sim.send(name, 'EXISTS', 'k'), 0);
+});
