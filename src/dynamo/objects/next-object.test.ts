@@ -1,6 +1,6 @@
 // Nodes of different releases must compute the same bytes from the same writes and merges, because
 // copies with equal contexts count as equal. This test compares seeded histories with the digests
-// that release 0.1.0 computes for them.
+// that release 0.1.0 computes for them. A further test covers a change of the keyspace's preset.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -12,10 +12,15 @@ import { decodeObject, encodeObject } from '../causality/object-format.ts';
 import { LOG } from '../causality/position.ts';
 import { EMPTY_OBJECT, latestOf, liveSiblings } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
-import { DEFAULT_KEYSPACE, type Keyspace, mergeCopies } from '../protocol/keyspace.ts';
+import {
+  ACTIVE_ACTIVE,
+  DEFAULT_KEYSPACE,
+  type Keyspace,
+  mergeCopies,
+} from '../protocol/keyspace.ts';
 import type { Change } from '../protocol/request.ts';
 import { decide, orderOf } from './change.ts';
-import { nextObject } from './next-object.ts';
+import { nextObject, replacement } from './next-object.ts';
 
 const HISTORY_COUNT = 300;
 const STEP_COUNT = 40;
@@ -111,3 +116,15 @@ for (const [conflictRule, digest] of DIGESTS) {
     assert.equal(hash.digest('hex'), digest);
   });
 }
+
+test('a value of a keyspace that was once active-active can get a sibling', () => {
+  const write = (keyspace: Keyspace, known: StoredObject, node: number) => {
+    const author = { nextDot: () => ({ actor: actorOf(node, 1), counter: 1 }), nextTime: () => 1 };
+    const put = replacement(EMPTY_OBJECT, { value: Buffer.from('1'), expiresAt: 0 });
+    const options = { author, order: undefined, mayCount: false, purgedTime: 0, nowMs: 0 };
+    return nextObject(keyspace, known, { ...put, effect: 1 }, options).object;
+  };
+  const counted = write({ ...DEFAULT_KEYSPACE, ...ACTIVE_ACTIVE }, EMPTY_OBJECT, 1);
+  const both = write({ ...DEFAULT_KEYSPACE, conflictRule: 'siblings' }, counted, 2);
+  assert.equal(decodeObject(encodeObject(both)).siblings.length, 2);
+});

@@ -9,7 +9,7 @@ import { encodeObject, hasOrigins } from '../causality/object-format.ts';
 import { originOf } from '../causality/origin.ts';
 import { limitPosition, positionIn } from '../causality/position.ts';
 import { liveSiblings, writeSibling } from '../causality/siblings.ts';
-import type { Sibling, StoredObject } from '../causality/stored-object.ts';
+import { hasTable, type Sibling, type StoredObject } from '../causality/stored-object.ts';
 import { type SuccessorOptions, successorOf, type WriteOrder } from '../causality/successor.ts';
 import { covers, EMPTY_VECTOR } from '../causality/version-vector.ts';
 import { writeActive } from '../crdt/active-write.ts';
@@ -109,8 +109,14 @@ export function nextObject(
   const seen = keepsLatest
     ? known.context
     : limitPosition(decision.seen, positionIn(known.context));
-  const object = applyConflictRule(keyspace, writeSibling(kept, seen, sibling));
+  const object = applyConflictRule(keyspace, writeSibling(withoutTable(kept), seen, sibling));
   return { dot, object };
+}
+
+/** A table belongs to an only sibling. It is left over if the keyspace was once active-active. */
+function withoutTable(object: StoredObject): StoredObject {
+  if (!hasTable(object)) return object;
+  return { ...object, siblings: object.siblings.map(({ table: _, ...sibling }) => sibling) };
 }
 
 /**
