@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import type { Slot } from '../../../../src/base/ids.ts';
 import { actorOf } from '../../../../src/dynamo/causality/dot.ts';
 import { encodeObject } from '../../../../src/dynamo/causality/object-format.ts';
-import { hasEarlierIncarnations } from '../../../../src/dynamo/causality/pruning.ts';
 import { EMPTY_OBJECT } from '../../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../../src/dynamo/causality/stored-object.ts';
 import { mergeStored } from '../../../../src/dynamo/crdt/active-merge.ts';
@@ -158,7 +157,7 @@ test('a paged string and a list keep their contents when they get tables', async
   }
 });
 
-test('the context of a hash stays short across crashes, and its fields stay', async () => {
+test('the context of a hash grows by one entry for each crash, and its fields stay', async () => {
   const { scenario, east } = await start();
   const [primary] = scenario.primariesIn('east') as [string];
   for (const field of ['a', 'b', 'c']) {
@@ -172,7 +171,7 @@ test('the context of a hash stays short across crashes, and its fields stay', as
     await scenario.world.runFor(1_000);
   }
   equal(String(await scenario.send(east, 'HMGET', 'cart', 'a', 'b', 'c', 'n')), '1,1,1,3');
-  for (const copy of await copiesOf(scenario, 'cart')) ok(!hasEarlierIncarnations(copy!.context));
+  for (const copy of await copiesOf(scenario, 'cart')) equal(copy!.context.length, 3);
 });
 
 test('a key that concurrent removals have emptied is purged', async () => {
