@@ -31,8 +31,6 @@ interface HeldFile {
   readonly content: ValueFile | Error;
   /** Number of open tables that refer to the file. */
   tables: number;
-  /** Whether compaction must not move values from the file, because some of them are unreadable. */
-  isQuarantined: boolean;
 }
 
 export class ValueFiles {
@@ -41,6 +39,10 @@ export class ValueFiles {
   readonly #findings: DamageFindings;
   readonly #files = new Map<number, HeldFile>();
   readonly #largeReads = new LargeReadQueue();
+  /** Each read of a key may ask for the size and the damage, so neither takes a pass over files. */
+  #bytes = 0;
+  /** The files that could not be opened or are quarantined. */
+  readonly #damaged = new Set<number>();
 
   constructor(host: Pick<Host, 'disk' | 'log'>, findings: DamageFindings, openFiles: OpenFiles) {
     this.#host = host;
@@ -59,8 +61,8 @@ export class ValueFiles {
 
   /** The files from which values may be moved. `bytes` counts all records, including garbage. */
   get readable(): { readonly number: number; readonly bytes: number }[] {
-    return [...this.#files.values()].flatMap(({ content, isQuarantined }) => {
-      if (content instanceof Error || isQuarantined) return [];
+    return [...this.#files.values()].flatMap(({ content }) => {
+      if (content instanceof Error || this.#damaged.has(content.number)) return [];
       return [{ number: content.number, bytes: content.recordsBytes }];
     });
   }
@@ -71,25 +73,17 @@ export class ValueFiles {
 
   /** Total size of the files that could be opened. */
   get bytes(): number {
-    let bytes = 0;
-    for (const { content } of this.#files.values()) {
-      if (!(content instanceof Error)) bytes += content.bytes;
-    }
-    return bytes;
+    return this.#bytes;
   }
 
   /** Whether any value file is known to be corrupt. */
   get isDamaged(): boolean {
-    for (const { content, isQuarantined } of this.#files.values()) {
-      if (isQuarantined || content instanceof Error) return true;
-    }
-    return false;
+    return this.#damaged.size > 0;
   }
 
   /** Whether the file could not be opened or is quarantined. */
   isDamagedFile(number: number): boolean {
-    const held = this.#files.get(number);
-    return held !== undefined && (held.isQuarantined || held.content instanceof Error);
+    return this.#damaged.has(number);
   }
 
   /** The numbers of the files that could not be opened or are quarantined. */
@@ -103,7 +97,7 @@ export class ValueFiles {
       const held = this.#files.get(number);
       const file = valuesName(number);
       if (held?.content instanceof Error) return [{ file, extent: 'whole' }];
-      return held?.isQuarantined ? [{ file, extent: 'part' }] : [];
+      return this.#damaged.has(number) ? [{ file, extent: 'part' }] : [];
     });
   }
 
@@ -140,6 +134,8 @@ export class ValueFiles {
       held.tables -= 1;
       if (held.tables > 0) continue;
       this.#files.delete(file);
+      this.#damaged.delete(file);
+      if (!(held.content instanceof Error)) this.#bytes -= held.content.bytes;
       unreferenced.push({ file, content: held.content });
     }
     for (const { file, content } of unreferenced) await this.#close(file, content, removes);
@@ -147,8 +143,7 @@ export class ValueFiles {
 
   /** Quarantines a damaged file, so that compaction does not move its values. */
   quarantine(number: number, finding: Omit<DamageFinding, 'file'>): void {
-    const held = this.#files.get(number);
-    if (held !== undefined) held.isQuarantined = true;
+    if (this.#files.has(number)) this.#damaged.add(number);
     this.#findings.record({ file: valuesName(number), ...finding });
   }
 
@@ -176,8 +171,12 @@ export class ValueFiles {
     const content = isThere(valuesName(number))
       ? await this.#open(number, sizes?.get(number))
       : missing(number);
-    this.#files.set(number, { content, tables: 1, isQuarantined: false });
-    if (!(content instanceof Error)) return undefined;
+    this.#files.set(number, { content, tables: 1 });
+    if (!(content instanceof Error)) {
+      this.#bytes += content.bytes;
+      return undefined;
+    }
+    this.#damaged.add(number);
     this.#findings.record({ file: valuesName(number), why: content.message, foundBy: 'open' });
     return content;
   }
