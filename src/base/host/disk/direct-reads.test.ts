@@ -2,13 +2,14 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { openSync } from 'node:fs';
 import { mkdtemp, open, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { devNull, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import type { DiskFile } from '../host.ts';
-import { type AioContext, DirectReads } from './direct-reads.ts';
+import { type AioContext, DirectReads, openAioContext } from './direct-reads.ts';
 import { loadFfi } from './ffi.ts';
 import { openNodeDisk } from './node-disk.ts';
 import { openPageCache } from './page-cache.ts';
@@ -135,6 +136,21 @@ test('reads go on if the system refuses a context or every batch', async (t) => 
   await readAll({ readLater: refused.add.bind(refused, kernel) }, offsetsOf(10));
   await readAll(file, offsetsOf(10));
   deepEqual([kernel.batches.length, kernel.poolReads], [batchCount, 320]);
+});
+
+test('there is no context if the system refuses to start or to collect reads', (t) => {
+  let refused: bigint | undefined;
+  const functions = {
+    syscall: (call: bigint) => (call === refused ? -1n : 0n),
+    eventfd: () => openSync(devNull, 'r'),
+  };
+  const ffi = { dlopen: () => ({ functions }), getRawPointer: () => 0n };
+  t.mock.method(process, 'getBuiltinModule', () => ffi);
+  const allowed = openAioContext(1);
+  allowed?.close();
+  equal(allowed !== undefined, loadFfi() !== undefined);
+  const [submit, getEvents] = process.arch === 'arm64' ? [2n, 4n] : [209n, 208n];
+  for (refused of [submit, getEvents]) equal(openAioContext(1), undefined, `call ${refused}`);
 });
 
 test('a hung device does not keep up, unlike a device behind a stalled event loop', async (t) => {

@@ -83,7 +83,7 @@ export function openAioContext(readsMax: number): AioContext | undefined {
     destroy();
     return undefined;
   }
-  return {
+  const context: AioContext = {
     eventDescriptor,
     addressOf: (memory) => ffi.getRawPointer(memory),
     submit(count, pointers) {
@@ -100,6 +100,10 @@ export function openAioContext(readsMax: number): AioContext | undefined {
       closeSync(eventDescriptor);
     },
   };
+  // A read that can be started but not collected would never end.
+  if (context.submit(0, 0n) === 0 && context.getEvents(0, 0n) === 0) return context;
+  context.close();
+  return undefined;
 }
 
 /** Opens the file of a descriptor again, for direct reads. Resolves with undefined on failure. */

@@ -39,8 +39,8 @@ export async function probeReadPath(directory: string): Promise<ReadPath> {
   if (context !== undefined) return path;
   return {
     way: 'page-cache',
-    why: 'the system refuses io_setup()',
-    fix: `${IF_LARGE} allow that call in the seccomp profile, or raise fs.aio-max-nr.`,
+    why: 'the system refuses io_setup(), io_submit() or io_getevents()',
+    fix: `${IF_LARGE} allow these calls in the seccomp profile, or raise fs.aio-max-nr.`,
   };
 }
 
