@@ -6,7 +6,7 @@
 //   ant bee cat    dog eel fox    "a" → block 0, "d" → block 1   hashes of keys
 //
 // Flushes and compactions write a table sequentially, in one pass. The writer holds one block, the
-// buffer for the next write, and, per key, 8 bytes for the filter.
+// buffer for the next write, a section of the prefix index, and, per key, 8 bytes for the filter.
 // sstable-format.ts describes the bytes, and table-reader.ts reads them.
 //
 // A table is valid only after finish() has resolved and the caller has synced the directory. If any
