@@ -216,6 +216,22 @@ export function intersects(
   });
 }
 
+/**
+ * Returns R if its quorums intersect the write quorums of all data centers, and otherwise a higher
+ * level whose quorums do.
+ */
+export function levelSeeingAllWrites(
+  keyspace: ReplicaCounts & Pick<Keyspace, 'r' | 'w'>,
+  home: string,
+): ConsistencyLevel {
+  const { copies, n, r, w } = keyspace;
+  const read = requirementOf(keyspace, { letter: 'R', level: r, home });
+  const writeIn = (each: string) => requirementOf(keyspace, { letter: 'W', level: w, home: each });
+  const homes = copies === undefined ? [home] : Object.keys(copies);
+  if (homes.every((each) => intersects(read, writeIn(each), keyspace))) return r;
+  return w === 'local-quorum' ? 'each-quorum' : n - totalOf(writeIn(home)) + 1;
+}
+
 export function totalOf(need: QuorumRequirement): number {
   let total = 0;
   for (let index = 0; index < need.length; index++) total += need[index]!.needed;

@@ -24,6 +24,7 @@ import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import {
   countsTowardClause,
   isMetBy,
+  levelSeeingAllWrites,
   listSubstitutes,
   mayCountRebuilding,
   type QuorumRequirement,
@@ -119,10 +120,11 @@ async function listRange(
   const { view } = context;
   const { from, count, deadlineMs, pattern, type, lastSlot = SLOT_COUNT - 1 } = page;
   assert(from.slot <= lastSlot, 'a listing begins within its slots');
-  const { copies, isActiveActive, number, r } = keyspace;
-  // A flush must also find the keys that only another data center has so far.
-  const level = page.includesStale && isActiveActive && copies !== undefined ? 'each-quorum' : r;
-  const need = requirementOf(keyspace, { letter: 'R', level, home: view.dataCenterOf(view.self) });
+  const { number, r } = keyspace;
+  const home = view.dataCenterOf(view.self);
+  // A flush must find every acknowledged write, even if a read may miss it.
+  const level = page.includesStale ? levelSeeingAllWrites(keyspace, home) : r;
+  const need = requirementOf(keyspace, { letter: 'R', level, home });
   const primaries = view.primaries(keyspace, from.slot);
   const toSlot = Math.min(lastSlot, rangeEnd(view, keyspace, from.slot)) as Slot;
   const range = { keyspace: number, from, toSlot, count };
