@@ -35,7 +35,7 @@ export interface LookProgress {
 export interface LookSource {
   /** Looks up an object for a read. `copy` is valid until the next call. */
   find(key: KeySpan, index: number, copy: PlainObject): Lookup;
-  /** Loads the pending copies of this look. */
+  /** Loads the pending copies of this look, or waits for their loads. */
   load(): void;
   /** Has a majority confirm the copies of this look, and the absence of the absent objects. */
   confirmAll(): void;

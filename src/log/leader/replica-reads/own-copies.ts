@@ -18,7 +18,7 @@ import {
   mayVouchFor,
 } from '../../../dynamo/replication/fast-path/reads/vouching.ts';
 import type { HeldLease } from '../../../dynamo/replication/replica/leases/held-lease.ts';
-import { KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
+import { type KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
 import type { Stored } from '../../../parts/storage/engine-key.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
 import {
@@ -29,16 +29,15 @@ import {
   type ViewDependencies,
 } from './look-source.ts';
 
-interface PendingCopy {
-  readonly at: KeyAt;
-  readonly index: number;
-  /** Whether only the value is missing, which is in a value file. */
-  readonly isLarge: boolean;
+/** The copies of a look that are being loaded. */
+interface PendingCopies {
+  readonly loads: KeyLoads;
+  /** The index of the first read that waits. */
+  readonly firstIndex: number;
 }
 
-/** Scratch objects that are reused for each look-up. */
+/** A scratch object that is reused for each look-up. */
 const stored = new StoredSpan();
-const pendingKey = new KeySpan();
 
 export class OwnCopies implements LookSource, Reader<number> {
   /** The latest plain write among the copies. A write of the log is durable already. */
@@ -50,7 +49,7 @@ export class OwnCopies implements LookSource, Reader<number> {
   #versions: BatchItems | undefined;
   #indexes: number[] = [];
   readonly #leases: HeldLease[] = [];
-  #pending: PendingCopy[] | undefined;
+  #pending: PendingCopies | undefined;
   #largeObjects: Map<string, Stored> | undefined;
 
   constructor(dependencies: ViewDependencies, keyspace: KeyspaceNumber, progress: LookProgress) {
@@ -88,24 +87,27 @@ export class OwnCopies implements LookSource, Reader<number> {
     this.#indexes.push(index);
   }
 
+  /**
+   * Starts the load at once, so that the engine continues its last look-up. `isLarge` says that
+   * only the value is missing, which is in a value file.
+   */
   #defer(key: KeySpan, index: number, isLarge: boolean): 'pending' {
-    const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
-    (this.#pending ??= []).push({ at, index, isLarge });
+    this.#pending ??= { loads: new KeyLoads(this.#dependencies.context), firstIndex: index };
+    const { loads } = this.#pending;
+    if (isLarge) {
+      const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+      loads.addWork(this.#loadLarge(at), () => undefined);
+    } else loads.add(key);
     return 'pending';
   }
 
   load(): void {
-    const pending = this.#pending;
-    if (pending === undefined) return;
-    const loads = new KeyLoads(this.#dependencies.context);
-    for (const { at, isLarge } of pending) {
-      if (isLarge) loads.addWork(this.#loadLarge(at), () => undefined);
-      else loads.add(pendingKey.of(at));
-    }
+    if (this.#pending === undefined) return;
+    const { firstIndex, loads } = this.#pending;
     this.#progress.beginRequest();
     void loads.whenLoaded().then(() => {
       // The leader may have a faster disk.
-      if (loads.isPending) this.#progress.refuse((pending[0] as PendingCopy).index);
+      if (loads.isPending) this.#progress.refuse(firstIndex);
       this.#progress.endRequest();
     });
   }
