@@ -34,6 +34,36 @@ test('a loaded entry outlasts its block and its table set, but not a write or a 
   deepEqual([store.peek(written), store.peek(dropped)], [`${2 ** 32 - 1}`, 'absent']);
 });
 
+test('hot entries stay in memory when metadata leaves no room for their blocks', async () => {
+  const store = await new LargeStore(8 * MEMORY_BYTES, 20).open(10);
+  const { disk, engine } = store;
+  const hot = store.draw(100);
+  /** Looks up the hot keys and then other keys, and returns the reads for a hot key. */
+  const countHotReads = async () => {
+    const reads = await store.countReads(hot);
+    await store.countReads(store.draw(200));
+    return reads;
+  };
+  for (const memoryShare of [1, 0]) {
+    disk.setPace({ memoryShare });
+    await store.countReads(store.draw(3_000));
+    for (let round = 0; round < 3; round++) await countHotReads();
+    for (let round = 0; round < 20; round++) {
+      const reads = await countHotReads();
+      ok(reads < 0.5, `${reads} reads in round ${round} with a page cache of ${memoryShare}`);
+    }
+  }
+  const [written, dropped] = hot as [number, number];
+  const { keyspace, slot } = store.keyOf(dropped);
+  engine.write([{ ...store.keyOf(written), kind: 'put', value: Buffer.alloc(4), growth: 0 }]);
+  engine.drop({ keyspace, fromSlot: slot, toSlot: slot });
+  for (let index = 0; engine.stats().flushes < 1; index++) {
+    await store.server.settle(engine.write([put(`filler:${index}`, 'v'.repeat(10_000))]).durable);
+  }
+  disk.setPace({ memoryShare: 1 });
+  deepEqual(await store.load([written, dropped]), ['0', 'absent']);
+});
+
 test('a failed read of any piece is an error, and never an absent key', async () => {
   const store = await new LargeStore(2 * MEMORY_BYTES, 100).open();
   const { disk, engine, server } = store;

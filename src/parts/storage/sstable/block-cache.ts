@@ -137,6 +137,11 @@ export class BlockCache {
     return this.#metadataSegmentsMax > 0;
   }
 
+  /** Whether metadata has taken more than half of the cache. */
+  get isCrowded(): boolean {
+    return 2 * this.#metadata.segments.length > this.#segmentsMax;
+  }
+
   /** Whether this much more metadata would displace no other metadata, and leave room for more. */
   hasRoomForMetadata(bytes: number): boolean {
     const bytesMax = this.#metadataSegmentsMax * this.#segmentBytes;

@@ -188,15 +188,24 @@ export class TableSet {
     }
     const isKept = this.#loaded.find(key, hash, kept);
     if (isKept && this.#isCurrent(kept, lookup)) return peekKept(found);
+    const { missCount } = this.#loaded;
     for (let at = 0; at < this.#runCount; at++) {
       const table = this.#tableAt(at, key);
       if (table === undefined || table.info.sequenceMax <= after) continue;
-      const kind =
-        isKept && kept.table === table.info.number
-          ? peekKept(found)
-          : (table.content as Table).peek(lookup, this.#isOldest(at), found);
-      if (kind === 'on-disk') this.#stopped = { key: Buffer.from(key), hash, after, runIndex: at };
-      if (kind === 'on-disk' || (kind !== undefined && found.sequence > after)) return kind;
+      const isTableKept = isKept && kept.table === table.info.number;
+      const kind = isTableKept
+        ? peekKept(found)
+        : (table.content as Table).peek(lookup, this.#isOldest(at), found);
+      if (kind === 'on-disk') {
+        this.#stopped = { key: Buffer.from(key), hash, after, runIndex: at };
+        return kind;
+      }
+      if (kind === undefined || found.sequence <= after) continue;
+      const hasRead = !isTableKept && this.#loaded.missCount > missCount;
+      if (hasRead && this.#loaded.noteRead(hash, found.length)) {
+        this.#loaded.keep(key, hash, this.#resultOf(lookup, table.info.number, kind, found));
+      }
+      return kind;
     }
     return undefined;
   }
@@ -218,13 +227,8 @@ export class TableSet {
       hasEnded = true;
       if (!isWaiting) return;
       if (kind === 'unreadable') return onLoaded();
-      kept.pointAt(found?.bytes ?? lookup.key, found?.from, found?.length ?? 0);
-      kept.sequence = found?.sequence ?? 0;
-      kept.kind = kind;
-      kept.table = tableNumber;
-      kept.set = this.#id;
-      kept.after = after;
-      this.#loaded.keep(lookup.key, hash, kept, onLoaded);
+      const result = this.#resultOf(lookup, tableNumber, kind, found);
+      this.#loaded.keep(lookup.key, hash, result, onLoaded);
     };
     const loadNext = (): void => {
       while (at < this.#runCount) {
@@ -249,6 +253,17 @@ export class TableSet {
     loadNext();
     isWaiting = !hasEnded;
     return isWaiting;
+  }
+
+  /** The result is valid until the next lookup. */
+  #resultOf(lookup: Lookup, table: number, kind?: EntryKind, found?: StoredSpan): LoadResult {
+    kept.pointAt(found?.bytes ?? lookup.key, found?.from, found?.length ?? 0);
+    kept.sequence = found?.sequence ?? 0;
+    kept.kind = kind;
+    kept.table = table;
+    kept.set = this.#id;
+    kept.after = lookup.after;
+    return kept;
   }
 
   /** Whether a kept result is the result of the whole lookup, and not only of its table. */

@@ -114,7 +114,7 @@ export class TableStore {
     this.#nextTable = nextTable;
     this.findings = new DamageFindings(host.log);
     this.values = new ValueFiles(host, this.findings, files);
-    this.#shared = { values: this.values, loaded: new LoadedEntries(cache.bytesMax) };
+    this.#shared = { values: this.values, loaded: new LoadedEntries(cache) };
     this.#set = new TableSet([], this.#shared);
   }
 
