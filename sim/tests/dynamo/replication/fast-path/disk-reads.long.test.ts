@@ -390,7 +390,8 @@ for (const [kind, bytes] of [
     key.pointAt(Buffer.from('slow'));
     if (kind === 'value') cluster.node('n1')?.plain.prefetch(0 as KeyspaceNumber, key);
     await world.runFor(10);
-    disk.setPace({ readMs: 500 });
+    // This is a mean, and the read must end before the requests behind it time out.
+    disk.setPace({ readMs: 250 });
     send('APPEND slow a', 'INCR count', 'APPEND slow b');
     send('INCR count');
     await world.runUntil(() => disk.readsOf(file) > readsBefore);
