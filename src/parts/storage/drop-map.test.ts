@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { EVERYTHING } from '../../../test/support/storage/test-engine.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { keyAt, slotIndexOf } from './compaction/key-region.ts';
+import { keyAt } from './compaction/key-region.ts';
 import { type Drop, LiveDrops, NO_DROPS } from './drop-map.ts';
-import type { TableInfo } from './table-entry.ts';
+import { slotIndexOf, type TableInfo } from './table-entry.ts';
 
 const KEYSPACES = [0, 1, 255];
 const SLOTS = [0, 1, 2, 7, 8, 500, 16_382, 16_383];

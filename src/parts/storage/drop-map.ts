@@ -11,10 +11,10 @@
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { type Span, slotIndexOf, spanOf } from './compaction/key-region.ts';
+import { type Span, spanOf } from './compaction/key-region.ts';
 import type { SlotRange } from './engine.ts';
 import type { EngineKey } from './engine-key.ts';
-import type { TableInfo, TableKey } from './table-entry.ts';
+import { slotIndexOf, type TableInfo, type TableKey } from './table-entry.ts';
 
 export interface Drop extends SlotRange {
   readonly sequence: number;

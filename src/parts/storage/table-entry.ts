@@ -9,6 +9,8 @@ import type { EngineKey, KeySpan, Stored } from './engine-key.ts';
 
 /** Length of the keyspace and slot before the user key. */
 export const TABLE_KEY_PREFIX_BYTES = 3;
+/** Number of the bits that a slot needs. */
+export const SLOT_BITS = 14;
 
 export type TableKey = Buffer;
 
@@ -63,6 +65,11 @@ export function storedOf(state: KeyState | undefined, after: number): Stored | u
 /** Whether the newest entry of a key is a value that no drop hides. */
 export function isVisible(kind: EntryKind, sequence: number, after: number): boolean {
   return kind !== REMOVAL && sequence > after;
+}
+
+/** Returns the keyspace and slot of a key as one number, which sorts like the key. */
+export function slotIndexOf(key: TableKey): number {
+  return ((key[0] as number) << SLOT_BITS) | ((key[1] as number) << 8) | (key[2] as number);
 }
 
 /** Keys up to this length are compared by a loop, because the built-in's call costs 40 ns. */

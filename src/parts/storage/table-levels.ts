@@ -1,8 +1,8 @@
 // An index of tables by level and key. A terabyte has about 15,000 tables, so the tables that
 // overlap a range are found by binary search, and never by a pass over all tables.
 
-import { type Span, slotIndexOf } from './compaction/key-region.ts';
-import type { TableInfo, TableKey } from './table-entry.ts';
+import type { Span } from './compaction/key-region.ts';
+import { slotIndexOf, type TableInfo, type TableKey } from './table-entry.ts';
 
 export class TableLevels {
   /** The tables of level 0, which may overlap. */

@@ -4,7 +4,7 @@ import { SimRandom } from '../../../../sim/world/sim-random.ts';
 import { isThorough, seedsFrom } from '../../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { NO_DROPS } from '../drop-map.ts';
-import type { TableInfo } from '../table-entry.ts';
+import { slotIndexOf, type TableInfo } from '../table-entry.ts';
 import {
   type CompactionPlan,
   type PlanOptions,
@@ -12,7 +12,7 @@ import {
   type TablesToPlan,
 } from './compaction-plan.ts';
 import { planFreeing } from './freeing-plan.ts';
-import { keyAt, slotIndexOf, spanOf } from './key-region.ts';
+import { keyAt, spanOf } from './key-region.ts';
 
 /**
  * Tables of 10 bytes, fan-out 4, last level 5. In the drawings a letter is a table, and a column is

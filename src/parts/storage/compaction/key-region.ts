@@ -13,10 +13,14 @@
 
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import type { SlotRange } from '../engine.ts';
-import type { TableInfo } from '../table-entry.ts';
-import { TABLE_KEY_PREFIX_BYTES, type TableKey } from '../table-entry.ts';
+import {
+  SLOT_BITS,
+  slotIndexOf,
+  TABLE_KEY_PREFIX_BYTES,
+  type TableInfo,
+  type TableKey,
+} from '../table-entry.ts';
 
-const SLOT_BITS = 14;
 /** Number of bits in a global slot index: 256 keyspaces of 2^14 slots. */
 const SLOT_INDEX_BITS = 8 + SLOT_BITS;
 
@@ -30,10 +34,6 @@ export interface Span {
 export type Region = Span;
 
 const EVERYWHERE: Region = { from: 0, to: 2 ** SLOT_INDEX_BITS };
-
-export function slotIndexOf(key: TableKey): number {
-  return ((key[0] as number) << SLOT_BITS) | ((key[1] as number) << 8) | (key[2] as number);
-}
 
 /** Returns the smallest table key in the slot with this global index. */
 export function keyAt(slotIndex: number): TableKey {

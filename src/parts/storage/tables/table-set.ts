@@ -15,7 +15,13 @@
 
 import type { StoredSpan } from '../engine.ts';
 import type { HashedKey, Loaded, LoadListener, Table } from '../sstable/table-reader.ts';
-import type { EntryKind, TableEntry, TableInfo, TableKey } from '../table-entry.ts';
+import {
+  type EntryKind,
+  slotIndexOf,
+  type TableEntry,
+  type TableInfo,
+  type TableKey,
+} from '../table-entry.ts';
 import { sortsAtOrBefore, TableLevels } from '../table-levels.ts';
 import type { ValueFiles } from '../values/value-files.ts';
 import { type LoadedEntries, LoadResult } from './loaded-entries.ts';
@@ -45,6 +51,9 @@ export class LiveTable {
   isSuspect: boolean;
   /** The open table, or the error that prevented opening it. */
   readonly content: Table | Error;
+  /** The slots of its first and last keys, which spare most lookups a comparison of keys. */
+  readonly #firstSlot: number;
+  readonly #lastSlot: number;
   readonly #dispose: (table: LiveTable) => void;
   /** Number of sets in use that contain this table. */
   #sets = 0;
@@ -63,12 +72,21 @@ export class LiveTable {
     this.info = info;
     this.content = content;
     this.isSuspect = isSuspect || content instanceof Error;
+    this.#firstSlot = slotIndexOf(info.firstKey);
+    this.#lastSlot = slotIndexOf(info.lastKey);
     this.#dispose = dispose;
   }
 
-  covers(key: TableKey): boolean {
-    const { firstKey, lastKey } = this.info;
-    return sortsAtOrBefore(firstKey, key) && sortsAtOrBefore(key, lastKey);
+  covers(key: TableKey, slotIndex = slotIndexOf(key)): boolean {
+    if (!this.beginsAtOrBefore(key, slotIndex)) return false;
+    if (slotIndex !== this.#lastSlot) return slotIndex < this.#lastSlot;
+    return sortsAtOrBefore(key, this.info.lastKey);
+  }
+
+  /** `slotIndex` is slotIndexOf(key). */
+  beginsAtOrBefore(key: TableKey, slotIndex: number): boolean {
+    if (slotIndex !== this.#firstSlot) return this.#firstSlot < slotIndex;
+    return sortsAtOrBefore(this.info.firstKey, key);
   }
 
   enterSet(): void {
@@ -310,11 +328,16 @@ export class TableSet {
   /** Returns the table in the given sorted run that may contain the key. */
   #tableAt(runIndex: number, key: TableKey): LiveTable | undefined {
     const { level0 } = this;
+    const slotIndex = slotIndexOf(key);
     const table =
       runIndex < level0.length
         ? level0[runIndex]
-        : lastTableFrom(this.levels[runIndex - level0.length] as readonly LiveTable[], key);
-    return table?.covers(key) ? table : undefined;
+        : lastTableFrom(
+            this.levels[runIndex - level0.length] as readonly LiveTable[],
+            key,
+            slotIndex,
+          );
+    return table?.covers(key, slotIndex) ? table : undefined;
   }
 
   /**
@@ -354,13 +377,16 @@ function isSame(one: TableKey, other: TableKey): boolean {
 }
 
 /** Returns the last table of a level whose first key is not greater than `key`. */
-function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | undefined {
+function lastTableFrom(
+  level: readonly LiveTable[],
+  key: TableKey,
+  slotIndex: number,
+): LiveTable | undefined {
   let low = 0;
   let high = level.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    const { firstKey } = (level[middle] as LiveTable).info;
-    if (sortsAtOrBefore(firstKey, key)) low = middle + 1;
+    if ((level[middle] as LiveTable).beginsAtOrBefore(key, slotIndex)) low = middle + 1;
     else high = middle;
   }
   return level[low - 1];
