@@ -42,6 +42,12 @@ test('--url accepts either forwarded port of a node', requires('openssl'), async
     match(await succeed(['explain', 'a'], variables), /keyspace siblings/);
   });
 
+  await t.test('a backup is made over TLS through either port', async () => {
+    for (const [index, url] of [`rediss://${redis}`, `https://${http}`].entries()) {
+      await succeed(['backup', join(cluster.directory, `backup-${index}`), '--url', url], client);
+    }
+  });
+
   await t.test('a backup is made and restored through the Redis port', async () => {
     const directory = join(cluster.directory, 'backup');
     await succeed(['backup', directory, '--url', `redis://${redis}`], client);

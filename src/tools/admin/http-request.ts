@@ -1,6 +1,6 @@
 // Sends the HTTP requests of commands to a node, and turns failures into errors for the user.
 
-import { type IncomingMessage, request } from 'node:http';
+import { type Agent, type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { badOption, ERROR_CODES, KvorumError, messageOf } from '../../base/errors.ts';
 import { errnoOf } from '../../base/host/disk/node-disk-file.ts';
@@ -52,6 +52,11 @@ export interface NodeRequest {
    */
   readonly login?: Login | undefined;
   readonly signal?: AbortSignal | undefined;
+  /**
+   * From ReusedConnections; by default the request has its own connection. The caller must be able
+   * to repeat the request, because the node may just have closed a reused connection.
+   */
+  readonly agent?: Agent | undefined;
 }
 
 /**
@@ -231,19 +236,22 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
 /** Returns the function, URL and options with which a request reaches its node. */
 async function chooseTransport(call: NodeRequest, login: Login | undefined) {
   const { pathname, search, origin, protocol } = call.url;
-  const { timeoutMs, signal } = call;
+  const { agent, timeoutMs, signal } = call;
   if (protocolOf(call.url) === 'redis') {
-    const socket = await openHttpTunnel(call.url, { timeoutMs, login, signal });
-    socket.setTimeout(timeoutMs);
     // The node may not know the name of its Redis port as a name for HTTP requests.
     const url = `http://localhost${pathname}${search}`;
+    if (agent !== undefined) return { send: request, url, agent };
+    const socket = await openHttpTunnel(call.url, { timeoutMs, login, signal });
+    socket.setTimeout(timeoutMs);
     return { send: request, url, createConnection: () => socket };
   }
   const url = `${origin}${pathname}${search}`;
-  if (protocol === 'http:') return { send: request, url, agent: false };
+  if (protocol === 'http:') return { send: request, url, agent: agent ?? false };
+  const { request: send } = await import('node:https');
+  if (agent !== undefined) return { send, url, agent };
   const trust = call.tls ?? (await tlsFor(call.url));
   const tls = { ...trust, checkServerIdentity: checkCertificateHost };
-  return { send: (await import('node:https')).request, url, agent: false, ...(tls as object) };
+  return { send, url, agent: false, ...(tls as object) };
 }
 
 /** Marks a socket timeout, which is reported as NO_ANSWER. */

@@ -41,6 +41,7 @@ import {
   resolveHttpUrl,
 } from '../http-request.ts';
 import { addressOf, tlsFor, withProtocol } from '../node-urls.ts';
+import { ReusedConnections } from '../reused-connections.ts';
 import { readBody } from './read-body.ts';
 
 /** A keyspace as the HTTP API describes it. */
@@ -66,6 +67,8 @@ export interface ClusterRequest {
   readonly retryMs?: number | undefined;
   /** The least time that a node gets for its response, even if --timeout is shorter. */
   readonly timeoutMs?: number | undefined;
+  /** Whether the request is a read in a long series, which shares a connection. */
+  readonly reusesConnection?: boolean;
 }
 
 export type RestoreOptions = {
@@ -103,6 +106,7 @@ export class ClusterCopies {
   readonly clusterUuid: string | undefined;
   readonly #urls: readonly URL[];
   readonly #timeoutMs: number;
+  readonly #connections: ReusedConnections;
   /** Index of the URL that requests currently go to. */
   #urlIndex = 0;
   /** Index of the URL that was verified last. A failure resets it, because addresses are reused. */
@@ -113,6 +117,7 @@ export class ClusterCopies {
     this.clusterUuid = identity.clusterUuid;
     this.#urls = urls;
     this.#timeoutMs = timeoutMs;
+    this.#connections = new ReusedConnections(timeoutMs);
   }
 
   /** Discovers the cluster's members. Rejects like fetchJson(). */
@@ -292,9 +297,10 @@ export class ClusterCopies {
 
   /** Sends a request to one node after another until it succeeds. */
   async request<T>(
-    { method, path, body, retryMs = DEFAULT_RETRY_MS, timeoutMs: leastMs = 0 }: ClusterRequest,
+    request: ClusterRequest,
     read: (response: IncomingMessage) => Promise<T>,
   ): Promise<T> {
+    const { method, path, body, retryMs = DEFAULT_RETRY_MS, timeoutMs: leastMs = 0 } = request;
     const endMs = performance.now() + retryMs;
     const timeoutMs = Math.max(leastMs, this.#timeoutMs);
     // A node that has restarted has lost a snapshot, but the other nodes may still serve it.
@@ -306,7 +312,8 @@ export class ClusterCopies {
       const url = new URL(path, this.#urls[urlIndex]);
       try {
         await this.#verify(urlIndex);
-        return await read(await openResponse({ url, method, timeoutMs, body }));
+        const agent = request.reusesConnection ? await this.#connections.agentFor(url) : undefined;
+        return await read(await openResponse({ url, method, timeoutMs, body, agent }));
       } catch (error) {
         const isLost = hasCode(error, 'SNAPSHOT_LOST') && lossesLeft-- > 0;
         if (!isLost && !isTransient(error)) throw error;

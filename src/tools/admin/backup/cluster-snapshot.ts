@@ -103,7 +103,7 @@ export class ClusterSnapshot {
         const path = `${prefix}/changes`;
         const body = BACKUP_PORTION_REQUEST.encode(request);
         return BACKUP_PORTION.decode(
-          await cluster.request({ method: 'POST', path, body }, readBody),
+          await cluster.request({ method: 'POST', path, body, reusesConnection: true }, readBody),
         );
       },
     };
