@@ -119,7 +119,8 @@ export class Replicas {
     const execution = { command, process: dot.actor, isLogged: false, time, past: NOTHING.seen };
     const event = eventOf({ ...execution, expiredAt: undefined, isAbsent: true });
     const object = stored({ context: [dot], siblings: [this.#rules.load(sibling)] });
-    const copy = { object, seen: new Set([Object.assign(event, { expiry: { time, expiresAt } })]) };
+    const expiry = { time, firstTime: time, expiresAt };
+    const copy = { object, seen: new Set([Object.assign(event, { expiry })]) };
     this.copies.push(copy);
     this.deliver(primary, copy);
   }

@@ -10,6 +10,7 @@ import { keepLatest, mergeObjects } from '../../../src/dynamo/causality/siblings
 import type { Sibling, StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { mergeVectors } from '../../../src/dynamo/causality/version-vector.ts';
 import { withTable } from '../../../src/dynamo/crdt/active-write.ts';
+import { withPassedExpiries } from '../../../src/dynamo/crdt/passed-expiries.ts';
 import {
   baseOf,
   contentOf,
@@ -82,6 +83,21 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
     return {
       versions: versions.map((each) => (each.time < floor.time ? each : { ...each, floor })),
     };
+  }),
+  'a passed expiry takes later writes with it': mergeAndEdit(({ versions }) => {
+    return { versions: versions.map((each) => ({ ...each, mayBeStub: true })) };
+  }),
+  'a late setting of the expiry revives a value': mergeAndEdit(({ versions }) => {
+    return { versions: versions.map((each) => ({ ...each, firstExpiryTime: 0 })) };
+  }),
+  'a repeated extension counts as late': mergeAndEdit(({ versions }) => {
+    return { versions: versions.map((each) => ({ ...each, firstExpiryTime: each.expiryTime })) };
+  }),
+  'a merge drops the entries before a passed expiry': mergeAndEdit((table) => {
+    return { entries: withPassedExpiries(table).entries };
+  }),
+  'a merge trusts the expiry of a stub': mergeAndEdit(({ versions }) => {
+    return { versions: versions.map((each) => ({ ...each, mayBeStub: false })) };
   }),
   'a merge forgets which increments a removal has seen': mergeAndEdit(() => ({ resets: [] })),
   'a merge takes equal dots for equal values': {

@@ -2,6 +2,8 @@
 // themselves. It shares no code with src/dynamo/crdt/, and knows no dots, tables or sums of runs:
 // only which commands each command had seen, and their times.
 
+import { fromMillis } from '../../../src/dynamo/causality/hybrid-clock.ts';
+
 export type CollectionType = 'hash' | 'set' | 'zset';
 export type KeyType = CollectionType | 'string';
 
@@ -61,6 +63,9 @@ export interface Event extends Execution {
   /** The latest SET among this command and its past; undefined if there is none. */
   readonly set: Pick<Event, 'process' | 'time'> | undefined;
   readonly expiry: Setting;
+  /** The writes that passed expiries had ended for this command, and the time of the last end. */
+  readonly ended: ReadonlySet<Write>;
+  readonly endTime: number;
 }
 
 interface Write {
@@ -75,10 +80,12 @@ interface Write {
 
 interface Setting {
   readonly time: number;
+  /** When the value's expiry was first set; 0 if never. */
+  readonly firstTime: number;
   readonly expiresAt: number;
 }
 
-const NO_SETTING: Setting = { time: 0, expiresAt: 0 };
+const NO_SETTING: Setting = { time: 0, firstTime: 0, expiresAt: 0 };
 
 /** The value of each element that the command `store` writes. */
 export function storedValueOf(type: CollectionType): string {
@@ -89,15 +96,27 @@ function compare(a: Pick<Event, 'process' | 'time'>, b: typeof a): number {
   return a.time - b.time || a.process - b.process;
 }
 
+function compareSettings(a: Setting, b: Setting): number {
+  return a.time - b.time || a.expiresAt - b.expiresAt;
+}
+
+/** Whether the command is a plain SET of a value that is no integer. */
+function setsText({ command, isLogged }: Event): boolean {
+  return command.kind === 'set' && !isLogged && !Number.isInteger(Number(command.value));
+}
+
 /** The consequences of a set of commands that includes the past of each. */
 export class Outcome {
   readonly #events: readonly Event[];
   readonly set: Event['set'];
-  /** The latest DEL, and the latest DEL or expiry that a command has met. */
-  readonly deleteTime: number;
-  readonly #endTime: number;
-  /** The writes that no command has removed, and that follow every SET and DEL. */
-  readonly standing: readonly Write[];
+  /** The commands that no other command has seen. */
+  readonly #latest: readonly Event[];
+  /** The latest DEL or passed expiry. */
+  endTime: number;
+  /** The writes that no command has removed, and that follow every SET, DEL and passed expiry. */
+  standing: readonly Write[];
+  /** The writes that would stand without the passed expiries which no command has met. */
+  readonly ended = new Set<Write>();
 
   constructor(events: ReadonlySet<Event>) {
     const all = [...events];
@@ -107,15 +126,47 @@ export class Outcome {
       .sort(compare)
       .at(-1);
     const deletes = all.filter(({ command }) => command.kind === 'delete');
-    this.deleteTime = Math.max(0, ...deletes.map(({ time }) => time));
-    this.#endTime = Math.max(this.deleteTime, ...all.map(({ expiredAt }) => expiredAt ?? 0));
+    this.#latest = all.filter((event) => !all.some(({ past }) => past.has(event)));
+    this.endTime = Math.max(
+      0,
+      ...deletes.map(({ time }) => time),
+      ...all.map(({ endTime }) => endTime),
+    );
     this.standing = all.flatMap((event) => {
       return event.writes.filter((write) => {
         if (this.set !== undefined && compare(write, this.set) < 0) return false;
-        if (write.time < this.#endTime && !write.isLogged) return false;
+        if (write.time < this.endTime && !write.isLogged) return false;
         return !all.some((other) => other.past.has(event) && removes(other, write));
       });
     });
+    for (let end = this.#findEnd(); end !== 0; end = this.#findEnd()) {
+      for (const write of this.standing)
+        if (write.isLogged || write.time < end) this.ended.add(write);
+      this.standing = this.standing.filter((write) => !this.ended.has(write));
+      this.endTime = Math.max(this.endTime, end);
+    }
+  }
+
+  /**
+   * Returns the time of the latest expiry that a concurrent command has outlived, and that no later
+   * setting may have replaced in time; 0 if there is none.
+   */
+  #findEnd(): number {
+    if (this.holds === undefined) return 0;
+    const holders = this.#holders();
+    const ends = holders.map((event) => {
+      const { expiry } = event;
+      if (expiry.expiresAt === 0 || setsText(event)) return 0;
+      const end = Math.max(fromMillis(expiry.expiresAt), event.time + 1);
+      const isOutlived = this.#latest.some((other) => {
+        return other.time >= end && other.expiry.expiresAt !== expiry.expiresAt;
+      });
+      const isReplaced = holders.some((other) => {
+        return compareSettings(other.expiry, expiry) > 0 && other.expiry.firstTime < end;
+      });
+      return isOutlived && !isReplaced ? end : 0;
+    });
+    return Math.max(0, ...ends);
   }
 
   get holds(): Event['holds'] {
@@ -135,17 +186,20 @@ export class Outcome {
 
   /** Returns the latest setting of the expiry that the latest commands on this value have left. */
   setting(): Setting {
+    const settings = this.#holders().map(({ expiry }) => expiry);
+    const firstTimes = settings.map(({ firstTime }) => firstTime).filter((time) => time !== 0);
+    const latest = settings.sort(compareSettings).at(-1) ?? NO_SETTING;
+    return { ...latest, firstTime: firstTimes.length === 0 ? 0 : Math.min(...firstTimes) };
+  }
+
+  /** Returns the latest commands on this value. */
+  #holders(): Event[] {
     const { holds, set } = this;
     const isSet = (holds === 'string' || holds === 'logged') && this.#baseOf('string', '');
-    const settings = this.#events
-      .filter((event) => !this.#events.some(({ past }) => past.has(event)))
+    return this.#latest
       .filter((event) => event.holds === holds && (set === undefined || compare(event, set) >= 0))
-      .filter((event) => holds === 'logged' || event.time >= this.#endTime)
-      .filter((event) => !isSet || (event.set !== undefined && compare(event.set, set!) === 0))
-      .map(({ expiry }) => expiry);
-    return (
-      settings.sort((a, b) => a.time - b.time || a.expiresAt - b.expiresAt).at(-1) ?? NO_SETTING
-    );
+      .filter((event) => holds === 'logged' || event.time >= this.endTime)
+      .filter((event) => !isSet || (event.set !== undefined && compare(event.set, set!) === 0));
   }
 
   /** Returns the totals that add to an element. */
@@ -179,10 +233,10 @@ export class Outcome {
 
 /** Whether a command removes a write that it has seen. */
 function removes(
-  { command, found, process }: Pick<Event, 'command' | 'found' | 'process'>,
+  { command, ended, found, process }: Pick<Event, 'command' | 'ended' | 'found' | 'process'>,
   write: Write,
 ): boolean {
-  if (found === undefined || write.type !== found.type) return true;
+  if (found === undefined || write.type !== found.type || ended.has(write)) return true;
   switch (command.kind) {
     case 'expire':
       return write.isLogged;
@@ -203,10 +257,15 @@ export function eventOf(execution: Execution): Event {
   const { command, expiredAt, isAbsent, past, process, time } = execution;
   const before = new Outcome(past);
   const found = expiredAt === undefined && !isAbsent ? before.read() : undefined;
-  const removed = before.standing.filter((write) => removes({ command, found, process }, write));
+  const { ended } = before;
+  const removed = before.standing.filter((write) =>
+    removes({ command, ended, found, process }, write),
+  );
   const isContinued = (write: Write) =>
     command.kind === 'add' && found?.type === write.type && write.process === process;
-  const erased = removed.filter((write) => typeof write.value !== 'string' && !isContinued(write));
+  const erased = [...ended, ...removed.filter((write) => !isContinued(write))].filter(
+    (write) => typeof write.value !== 'string',
+  );
   const isReplacing = command.kind === 'set' || command.kind === 'store';
   const writes: Write[] = [];
   const event: Event = {
@@ -217,6 +276,8 @@ export function eventOf(execution: Execution): Event {
     erases: new Set(erased.flatMap(({ value }) => value as Event[])),
     set: isReplacing ? { process, time } : before.set,
     expiry: settingAfter(execution, before, found),
+    ended,
+    endTime: Math.max(before.endTime, expiredAt ?? 0),
   };
   writes.push(...writesOf(event, before));
   return event;
@@ -258,12 +319,13 @@ function holdsAfter({ command, isLogged }: Execution, found: KeyValue | undefine
 
 function settingAfter(execution: Execution, before: Outcome, found: KeyValue | undefined): Setting {
   const { command, isAbsent, time } = execution;
-  if (command.kind === 'set' || command.kind === 'expire')
-    return { time, expiresAt: command.expiresAt };
-  if (command.kind === 'store') return { time, expiresAt: 0 };
+  if (command.kind === 'set') return { time, firstTime: time, expiresAt: command.expiresAt };
+  if (command.kind === 'store') return { time, firstTime: time, expiresAt: 0 };
   const old = before.setting();
+  if (command.kind === 'expire')
+    return { time, firstTime: old.firstTime || time, expiresAt: command.expiresAt };
   if (found !== undefined) return holdsAfter(execution, found) ? old : { ...old, expiresAt: 0 };
   // A new value overrules the settings for the old value, but no setting for another new value.
-  const end = Math.max(before.deleteTime, old.time === 0 ? 0 : old.time + 1);
-  return isAbsent ? NO_SETTING : { time: end, expiresAt: 0 };
+  const end = Math.max(before.endTime, old.time === 0 ? 0 : old.time + 1);
+  return isAbsent || end === 0 ? NO_SETTING : { time: end, firstTime: time, expiresAt: 0 };
 }

@@ -4,6 +4,7 @@ import { subtractDecimals } from '../../dynamo/causality/decimal.ts';
 import { compareDots } from '../../dynamo/causality/dot.ts';
 import type { Entry } from '../../dynamo/causality/entry-table.ts';
 import type { Sibling } from '../../dynamo/causality/stored-object.ts';
+import { withPassedExpiries } from '../../dynamo/crdt/passed-expiries.ts';
 import {
   baseOf,
   contentOf,
@@ -17,7 +18,8 @@ import { tableOf, withShownValues } from '../../dynamo/crdt/sibling-tables.ts';
 
 /**
  * `shown`: reads return this write. `added`: these increments count. `older`: a concurrent write of
- * the element is later, or is no number. `hidden`: a concurrent write has changed the type.
+ * the element is later, or is no number. `hidden`: a concurrent write has changed the type, or
+ * follows an expiry that has ended this write.
  */
 export type EntryFate = 'shown' | 'added' | 'older' | 'hidden';
 
@@ -31,9 +33,10 @@ export interface EntryVerdict {
 /** Returns the entries by element. The elements with concurrent entries come first. */
 export function judgeEntries(sibling: Sibling): EntryVerdict[] {
   const table = tableOf(sibling);
-  const content = contentOf(table.entries);
+  const all = withShownValues(table.entries, sibling);
+  const { entries } = withPassedExpiries({ ...table, entries: all });
+  const content = contentOf(entries);
   if (content === 'nothing') return [];
-  const entries = withShownValues(table.entries, sibling);
   const resets = new ResetIndex(table.resets);
   const judge = (entry: Entry, fate: EntryFate): EntryVerdict => {
     const amount = entry.run && subtractDecimals(entry.run.sum, resets.find(entry)?.run.sum ?? '0');
@@ -49,7 +52,8 @@ export function judgeEntries(sibling: Sibling): EntryVerdict[] {
       return judge(entry, isAdded ? 'added' : 'older');
     });
   });
-  const hidden = entries.filter((entry) => entry.type !== type);
+  const shown = new Set(groups.flat());
+  const hidden = all.filter((entry) => !shown.has(entry));
   return [...hidden.map((entry) => judge(entry, 'hidden')), ...visible];
 }
 

@@ -6,7 +6,9 @@
 //   actor    node number │ incarnation
 //   dot      index of the actor │ counter
 //   version  dot │ age │ content │ age of the floor │ index of its actor, unless there is no floor
-//            │ age of the delete │ age of the expiry setting │ expiry in milliseconds
+//            │ age of the delete │ age of the expiry setting │ age of the first setting
+//            │ expiry in milliseconds
+//   content  0 to 5 the content, 8 may be a stub
 //   reset    dot │ age │ the last dot of the run that was seen │ run
 //   entry    flags │ bytes name │ dot │ time after the base time │ bytes value, with flag 4
 //            │ run, with flag 8
@@ -53,6 +55,7 @@ const TYPE_MASK = 3;
 const HAS_VALUE = 4;
 const HAS_RUN = 8;
 const IS_HEAD = 16;
+const MAY_BE_STUB = 8;
 
 // The items are written first, because their actors are known only afterwards.
 const items = new ByteWriter(1024);
@@ -115,11 +118,12 @@ class TableWriter {
 
   writeVersion(version: Version): void {
     this.#writeItem(version);
-    items.u8(CONTENTS.indexOf(version.content));
+    items.u8(CONTENTS.indexOf(version.content) | (version.mayBeStub ? MAY_BE_STUB : 0));
     this.#writeAge(version.floor.time);
     if (version.floor.time !== 0) this.#writeActor(version.floor.actor);
     this.#writeAge(version.deleteTime);
     this.#writeAge(version.expiryTime);
+    this.#writeAge(version.firstExpiryTime);
     items.varint(version.expiresAt);
   }
 
@@ -311,17 +315,31 @@ class TableReader {
     const actor = this.#lookUpActor();
     const counter = this.#readCounter();
     const time = this.#readTime();
-    const content = CONTENTS[this.#reader.u8()];
+    const flags = this.#reader.u8();
+    const content = CONTENTS[flags & ~MAY_BE_STUB];
+    const mayBeStub = (flags & MAY_BE_STUB) !== 0;
     if (content === undefined) throw badBytes('a version in a table has an unknown content');
     const floorTime = this.#readTime();
     const floor = floorTime === 0 ? NO_FLOOR : { time: floorTime, actor: this.#lookUpActor() };
     const deleteTime = this.#readTime();
     const expiryTime = this.#readTime();
+    const firstExpiryTime = this.#readTime();
     const expiresAt = this.#reader.varint();
-    if (Math.max(floorTime, deleteTime, expiryTime) > time) {
+    if (Math.max(floorTime, deleteTime, expiryTime, firstExpiryTime) > time) {
       throw badBytes('a version in a table refers to a later write');
     }
-    return { actor, counter, time, content, floor, deleteTime, expiryTime, expiresAt };
+    return {
+      actor,
+      counter,
+      time,
+      content,
+      floor,
+      deleteTime,
+      expiryTime,
+      firstExpiryTime,
+      expiresAt,
+      mayBeStub,
+    };
   }
 
   #readEntry(baseTime: HybridTime): Entry {

@@ -40,7 +40,11 @@ export interface Version extends Item {
   readonly deleteTime: HybridTime;
   /** When the expiry was set; 0 if never. */
   readonly expiryTime: HybridTime;
+  /** When the expiry of this value was first set; 0 if never. */
+  readonly firstExpiryTime: HybridTime;
   readonly expiresAt: number;
+  /** Whether some copies may have only a stub of this write, and so may not know its expiry. */
+  readonly mayBeStub: boolean;
 }
 
 /** The increments of one actor since its last reset. A run is named after its first write. */

@@ -59,6 +59,11 @@ export function encodePlainStub({ bytes, from, versionEnd, expiresAt }: PlainObj
   return stub;
 }
 
+/** Whether a value without a table is a stub, or may become a stub on some node. */
+export function mayBeStub({ expiresAt, value }: Pick<Sibling, 'expiresAt' | 'value'>): boolean {
+  return expiresAt !== 0 && parseIntegerValue(value) === undefined;
+}
+
 function isStrippable({ expiresAt, value }: Sibling): boolean {
   return expiresAt > STUB_EXPIRY && value.length > 0 && parseIntegerValue(value) === undefined;
 }

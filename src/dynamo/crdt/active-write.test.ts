@@ -79,7 +79,7 @@ test('the bytes of an object with a table', () => {
   const increment = { value: Buffer.from('7'), effect: 7, isTombstone: false, expiresAt: 0 };
   const bytes = encodeObject(writeActive(EMPTY_OBJECT, increment, moment));
   const object = '05 010501ac02 01 000000 0d18c2e2800000 01 37';
-  const table = '1a 01 0501  01 00ac0201 00 00 00 00 00  00  01  08 00 00ac02 00 ac02 00 0137';
+  const table = '1b 01 0501  01 00ac0201 00 00 00 00 00 00  00  01  08 00 00ac02 00 ac02 00 0137';
   equal(bytes.toString('hex'), `${object}${table}`.replaceAll(' ', ''));
   equal(new PlainObject().readAnyType(bytes, 0, bytes.length), false);
 });

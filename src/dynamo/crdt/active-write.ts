@@ -9,8 +9,9 @@
 //   an increment              its actor's earlier total
 //   an expiry change          nothing
 //
-// Each write also replaces the versions, and removes the entries of hidden types. A write that
-// finds the key expired first deletes it, as of the time of the expiry.
+// Each write also replaces the versions, and removes the hidden entries of other types and
+// of passed expiries. A write that finds the key expired first deletes it, as of the time of the
+// expiry.
 
 import { assert } from '../../base/assert.ts';
 import { toByteString } from '../../base/byte-strings.ts';
@@ -20,6 +21,7 @@ import { elementCountOf, elementOf, elementsOf } from '../../parts/datatypes/ele
 import type { Dot } from '../causality/dot.ts';
 import type { Content, EntryTable, EntryType, Item, Version } from '../causality/entry-table.ts';
 import { encodeTable, type PartialTable } from '../causality/entry-table-format.ts';
+import { mayBeStub } from '../causality/expired-values.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import { fromMillis } from '../causality/hybrid-clock.ts';
 import { LOG } from '../causality/position.ts';
@@ -27,12 +29,14 @@ import { withoutCut } from '../causality/pruning.ts';
 import { latestOf, writeSibling } from '../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../causality/stored-object.ts';
 import { covers, withDot } from '../causality/version-vector.ts';
+import { mayHavePassed, withPassedExpiries } from './passed-expiries.ts';
 import {
   contentOf,
   type Expiry,
   expiryOf,
   type Floors,
   floorsOf,
+  isLogged,
   typeOfContent,
 } from './shown-value.ts';
 import { entriesOf, entryTypeOf, tableOf } from './sibling-tables.ts';
@@ -67,7 +71,7 @@ export function needsLog(sibling: Sibling): boolean {
   if (sibling.isTombstone || entryTypeOf(sibling) !== 'string') return false;
   if (sibling.isCollection) return true;
   if (sibling.table === undefined) return sibling.dot.actor === LOG;
-  return contentOf(tableOf(sibling).entries) === 'logged';
+  return contentOf(withPassedExpiries(tableOf(sibling)).entries) === 'logged';
 }
 
 /**
@@ -94,25 +98,52 @@ export function writeActive(
   const time = Math.max(moment.time, (before?.time ?? 0) + 1, endTime);
   const item = { actor: dot.actor, counter: dot.counter, time };
   const changes = changesByName(write.changes);
-  const table = before === undefined ? NO_ITEMS : tableOf(before, [...changes.keys()].sort());
-  const found = findState(table, before, endTime);
+  const table = before === undefined ? NO_ITEMS : readTable(before, [...changes.keys()].sort());
+  const current = withPassedExpiries(table);
+  const found = findState(current, before, endTime);
   const editor = new TableEditor(table, { item, readAll: () => tableOf(before!).entries });
+  if (current !== table) editor.keepEntries(new Set(current.entries));
   const state = edit(editor, { write, changes, found });
   const { entries, resets, skipped } = editor.finish({ wasDead: found.content === 'nothing' });
   const { expiresAt, isCollection, isTombstone, value } = write;
   const sibling = { dot, time, expiresAt, isTombstone, value, isCollection };
-  if (state.floor === item && resets.length === 0 && entries[0]?.type === 'string') {
-    return writeSibling(known, known.context, sibling);
-  }
-  const version = versionOf(item, skipped?.type ?? contentOf(entries), state);
+  // An expiring lock needs a table. As a stub, it could not tell which writes follow its end.
+  const isImplied =
+    state.floor === item &&
+    entries[0]?.type === 'string' &&
+    (expiresAt === 0 || !isLogged(entries[0]));
+  if (isImplied && resets.length === 0) return writeSibling(known, known.context, sibling);
+  const content = skipped?.type ?? contentOf(entries);
+  const version = versionOf(item, state, { content, mayBeStub: isImplied && mayBeStub(write) });
   const encoded = encodeTable({ versions: [version], entries, resets, skipped }, time);
   const siblings = [{ dot, time, expiresAt, isTombstone, value, isCollection, table: encoded }];
   return { context: withDot(withoutCut(known.context), dot), siblings };
 }
 
-function versionOf({ actor, counter, time }: Item, content: Content, state: KeyState): Version {
-  const { deleteTime, expiresAt, expiryTime, floor } = state;
-  return { actor, counter, time, content, floor, deleteTime, expiryTime, expiresAt };
+/** Decodes the entries of `names`, or all entries if a passed expiry may hide some of them. */
+function readTable(sibling: Sibling, names: readonly string[]): PartialTable {
+  const table = tableOf(sibling, names);
+  return table.skipped !== undefined && mayHavePassed(table.versions) ? tableOf(sibling) : table;
+}
+
+function versionOf(
+  { actor, counter, time }: Item,
+  state: KeyState,
+  { content, mayBeStub }: Pick<Version, 'content' | 'mayBeStub'>,
+): Version {
+  const { deleteTime, expiresAt, expiryTime, firstExpiryTime, floor } = state;
+  return {
+    actor,
+    counter,
+    time,
+    content,
+    floor,
+    deleteTime,
+    expiryTime,
+    firstExpiryTime,
+    expiresAt,
+    mayBeStub,
+  };
 }
 
 /** `endTime` is the time of the expiry if that has passed, and otherwise 0. */
@@ -130,7 +161,7 @@ function findState(table: PartialTable, sibling: Sibling | undefined, endTime: H
     floor,
     deleteTime: Math.max(deleteTime, endTime),
     content: 'nothing',
-    expiry: { expiryTime: Math.max(deleteTime, afterSetting), expiresAt: 0 },
+    expiry: { expiryTime: Math.max(deleteTime, afterSetting), firstExpiryTime: 0, expiresAt: 0 },
     value: undefined,
   };
 }
@@ -164,21 +195,21 @@ function edit(editor: TableEditor, step: Step): KeyState {
   if (write.isTombstone) {
     editor.removeAll();
     const isDelete = changes === undefined || changes.isCleared;
-    const expiryTime = expiry.expiryTime;
-    return { floor, deleteTime: isDelete ? item.time : deleteTime, expiryTime, expiresAt: 0 };
+    return { ...expiry, floor, deleteTime: isDelete ? item.time : deleteTime, expiresAt: 0 };
   }
   const type = entryTypeOf(write);
   const isSetting =
     write.effect === 'expire' || changes?.setsExpiry || expiresAt !== expiry.expiresAt;
   const expiryTime = isSetting ? item.time : expiry.expiryTime;
   if (editInPlace(editor, step, type)) {
-    return { floor, deleteTime, expiryTime, expiresAt };
+    const firstExpiryTime = expiry.firstExpiryTime || (expiryTime === 0 ? 0 : item.time);
+    return { floor, deleteTime, expiryTime, firstExpiryTime, expiresAt };
   }
   editor.replaceAll(entriesOf(write, item));
   // A transaction that deletes a collection and fills it again must spare a lock, as a DEL does.
   return changes?.isCleared && type !== 'string'
-    ? { floor, deleteTime: item.time, expiryTime: item.time, expiresAt }
-    : { floor: item, deleteTime: 0, expiryTime: item.time, expiresAt };
+    ? { floor, deleteTime: item.time, expiryTime: item.time, firstExpiryTime: item.time, expiresAt }
+    : { floor: item, deleteTime: 0, expiryTime: item.time, firstExpiryTime: item.time, expiresAt };
 }
 
 /** Returns false, and changes nothing, if the write replaces the whole value instead. */

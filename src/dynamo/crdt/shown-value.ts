@@ -1,5 +1,6 @@
 // Derives what clients see from the table of an active-active key (causality/entry-table.ts).
 //
+// - An expiry that has passed hides the entries before it (passed-expiries.ts).
 // - A logged value hides all other types. Otherwise the type of the latest entry hides the others.
 // - An element or a string has its latest value, plus the runs that have grown since that value was
 //   written, minus the parts of those runs that a reset has seen. A text hides all runs.
@@ -26,9 +27,9 @@ import {
 import { LOG } from '../causality/position.ts';
 
 export type Floors = Pick<Version, 'floor' | 'deleteTime'>;
-export type Expiry = Pick<Version, 'expiryTime' | 'expiresAt'>;
+export type Expiry = Pick<Version, 'expiryTime' | 'firstExpiryTime' | 'expiresAt'>;
 
-export const NO_EXPIRY: Expiry = { expiryTime: 0, expiresAt: 0 };
+export const NO_EXPIRY: Expiry = { expiryTime: 0, firstExpiryTime: 0, expiresAt: 0 };
 
 export function floorsOf(versions: readonly Version[]): Floors {
   let floor = NO_FLOOR;
@@ -63,22 +64,34 @@ export function latestOf<Each extends Stamp>(items: readonly Each[]): Each | und
 }
 
 /**
- * Returns the expiry of a key that shows `content`. A whole value takes it only from writes that
- * have seen the value. So a stale PEXPIRE cannot change a lock, and nothing revives a stub.
+ * Returns the versions that may give its expiry to a key that shows `content`. A whole value takes
+ * it only from writes that have seen the value. So a stale PEXPIRE cannot change a lock, and nothing
+ * revives a stub.
  */
-export function expiryOf({ entries, versions }: EntryTable, content: Content): Expiry {
+export function versionsOfContent({ entries, versions }: EntryTable, content: Content): Version[] {
   const { deleteTime, floor } = floorsOf(versions);
   const isString = content === 'string' || content === 'logged';
   const isWhole = isString && entries.some(({ run, type }) => type === 'string' && !run);
+  return versions.filter((version) => {
+    if (version.content !== content) return false;
+    if (isWhole && compareStamps(version.floor, floor) !== 0) return false;
+    return content === 'logged' || version.time >= deleteTime;
+  });
+}
+
+export function compareExpiries(a: Expiry, b: Expiry): number {
+  return a.expiryTime - b.expiryTime || a.expiresAt - b.expiresAt;
+}
+
+/** Returns the expiry of a key that shows `content`. */
+export function expiryOf(table: EntryTable, content: Content): Expiry {
   let latest = NO_EXPIRY;
-  for (const version of versions) {
-    if (version.content !== content) continue;
-    if (isWhole && compareStamps(version.floor, floor) !== 0) continue;
-    if (content !== 'logged' && version.time < deleteTime) continue;
-    const order = version.expiryTime - latest.expiryTime || version.expiresAt - latest.expiresAt;
-    if (order > 0) latest = version;
+  let first = 0;
+  for (const version of versionsOfContent(table, content)) {
+    if (compareExpiries(version, latest) > 0) latest = version;
+    if (version.firstExpiryTime !== 0) first = Math.min(first || Infinity, version.firstExpiryTime);
   }
-  return latest;
+  return { expiryTime: latest.expiryTime, firstExpiryTime: first, expiresAt: latest.expiresAt };
 }
 
 /** Returns the entries of each name of a type. */

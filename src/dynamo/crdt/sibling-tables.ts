@@ -22,8 +22,10 @@ import {
   type Item,
 } from '../causality/entry-table.ts';
 import { decodeTable, encodeTable, type PartialTable } from '../causality/entry-table-format.ts';
+import { mayBeStub } from '../causality/expired-values.ts';
 import type { Sibling } from '../causality/stored-object.ts';
 import { isStub } from '../causality/stub.ts';
+import { withPassedExpiries } from './passed-expiries.ts';
 import {
   baseOf,
   contentOf,
@@ -55,7 +57,16 @@ export function tableOf(sibling: Sibling, names?: readonly string[]): PartialTab
   const write = { actor: dot.actor, counter: dot.counter, time };
   const entries = entriesOf(sibling, write);
   const content = contentOf(entries);
-  const version = { ...write, content, floor: write, deleteTime: 0, expiryTime: time, expiresAt };
+  const version = {
+    ...write,
+    content,
+    floor: write,
+    deleteTime: 0,
+    expiryTime: time,
+    firstExpiryTime: time,
+    expiresAt,
+    mayBeStub: entries[0]?.type === 'string' && mayBeStub(sibling),
+  };
   return { versions: [version], entries, resets: [] };
 }
 
@@ -101,15 +112,16 @@ export function withShownValues(entries: readonly Entry[], sibling: Sibling): re
 /** Builds the sibling of a table whose entries have all their values. Throws BAD_BYTES. */
 export function siblingOf(table: EntryTable): Sibling {
   const { actor, counter, time } = latestOf(table.versions)!;
-  const content = contentOf(table.entries);
-  const { isCollection, shown, value } = valueOfTable(table, content);
+  const current = withPassedExpiries(table);
+  const content = contentOf(current.entries);
+  const { isCollection, shown, value } = valueOfTable(current, content);
   const entries = table.entries.map((each) =>
     shown.has(each) ? withValue(each, undefined) : each,
   );
   return {
     dot: { actor, counter },
     time,
-    expiresAt: content === 'nothing' ? 0 : expiryOf(table, content).expiresAt,
+    expiresAt: content === 'nothing' ? 0 : expiryOf(current, content).expiresAt,
     isTombstone: content === 'nothing',
     value,
     isCollection,

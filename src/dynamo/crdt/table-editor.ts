@@ -74,6 +74,10 @@ export class TableEditor {
     this.#keep((entry) => entry.type === type);
   }
 
+  keepEntries(entries: ReadonlySet<Entry>): void {
+    this.#keep((entry) => entries.has(entry));
+  }
+
   keepNames(names: ReadonlySet<string>): void {
     this.#keep(({ name }) => names.has(name));
   }
