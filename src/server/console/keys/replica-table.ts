@@ -26,7 +26,7 @@ const ENTRY_OUTCOMES = {
   shown: 'Current',
   added: 'Added',
   older: 'Lost to a newer write',
-  hidden: 'Hidden by another type',
+  hidden: 'Hidden by another type or an expiry',
 } as const;
 
 /** Concurrent writes often differ only in their milliseconds. */
