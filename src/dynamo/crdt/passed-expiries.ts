@@ -40,7 +40,7 @@ function endOf({ expiresAt, time }: Version): HybridTime {
   return Math.max(fromMillis(expiresAt), time + 1);
 }
 
-/** A write that has carried the same expiry on has found it in the future, and so proves nothing. */
+/** A write that has kept the same expiry has found it in the future, and so proves nothing. */
 function hasPassed(version: Version, versions: readonly Version[]): boolean {
   if (version.expiresAt === 0 || version.mayBeStub) return false;
   const end = endOf(version);

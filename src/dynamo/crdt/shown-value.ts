@@ -65,8 +65,8 @@ export function latestOf<Each extends Stamp>(items: readonly Each[]): Each | und
 
 /**
  * Returns the versions that may give its expiry to a key that shows `content`. A whole value takes
- * it only from writes that have seen the value. So a stale PEXPIRE cannot change a lock, and nothing
- * revives a stub.
+ * it only from writes that have seen the value. So a stale PEXPIRE cannot change a lock, and
+ * nothing revives a stub.
  */
 export function versionsOfContent({ entries, versions }: EntryTable, content: Content): Version[] {
   const { deleteTime, floor } = floorsOf(versions);
