@@ -147,6 +147,8 @@ interface SpecialTraits {
    * active-active keyspace runs them without the log (routing/direct-keys.ts).
    */
   readonly isMergeable: boolean | ((args: Words) => boolean);
+  /** It reads collections of any type, locally if they are mergeable (routing/local-reads.ts). */
+  readonly readsAnyCollection: boolean;
   /** It can write the largest value with a few bytes. */
   readonly growsValue: boolean;
   /** It may write in several steps, which a snapshot must not separate. */
@@ -232,6 +234,7 @@ export function completeTraits(row: RowTraits): Traits {
     onlyAdds: row.onlyAdds ?? false,
     hasShortReply: row.hasShortReply ?? row.onlyAdds ?? false,
     isMergeable: row.isMergeable ?? false,
+    readsAnyCollection: row.readsAnyCollection ?? false,
     growsValue: row.growsValue ?? false,
     writesInSteps: row.writesInSteps ?? false,
     readsDestination: row.readsDestination,

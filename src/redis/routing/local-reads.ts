@@ -44,7 +44,10 @@ export function findLocalReadKeyspace(call: ClientCall, work: LeaderWork): Keysp
   const keyspace = keyspaceAt(call.store.keyspaces, call.keyspace);
   if (!keyspace?.isActiveActive) return undefined;
   const { multi } = work;
-  if (multi === undefined) return readsElements(call.command) ? keyspace : undefined;
+  if (multi === undefined) {
+    const { command } = call;
+    return readsElements(command) || command.traits.readsAnyCollection ? keyspace : undefined;
+  }
   const isLocal =
     multi.watched.length === 0 && !multi.hasListing && multi.usedCommands.every(needsNoLeader);
   return isLocal ? keyspace : undefined;

@@ -99,7 +99,7 @@ export const SORT_COMMANDS = commandGroup('generic', [
     flags: 'readonly movablekeys',
     keys: firstKeyAnd([PATTERN_KEYS]),
     // It finds further keys while it runs, with the rights of its user.
-    traits: { ...KEYS_ON_LEADER, hasPrivateReply: true },
+    traits: { ...KEYS_ON_LEADER, hasPrivateReply: true, readsAnyCollection: true },
     categories: `@read ${CATEGORIES}`,
     syntax: SYNTAX,
     summary: 'Returns the sorted elements of a list, set or sorted set.',

@@ -101,7 +101,7 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: 2,
     flags: 'readonly',
     keys: oneKey('RO access'),
-    traits: SELF_ROUTING,
+    traits: { ...SELF_ROUTING, readsAnyCollection: true },
     categories: '@keyspace @read @slow',
     tips: 'nondeterministic_output',
     syntax: 'key',

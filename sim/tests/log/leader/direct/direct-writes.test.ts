@@ -258,3 +258,28 @@ test('FLUSHDB removes the keys of all data centers while a node is down', async 
   await sim.world.runFor(2 * DELAY_MS);
   for (const name of ['n1', 'n4']) equal(await sim.send(name, 'EXISTS', 'k'), 0);
 });
+
+test('DUMP and SORT_RO are local reads, which keep their place in a pipeline', async () => {
+  const sim = await ActiveActiveScenario.create({ east: 2, west: 1 });
+  const split = (text: string) => text.split(';').map((line) => line.split(' '));
+  await sim.pipeline('n1', split('SADD m 2 1;ZADD z 1 b 2 a;HSET h f v;MSET w1 9 w2 8'));
+  for (const name of sim.cluster.names) {
+    const replies = await sim.pipeline(name, split('RPUSH l 2 1;SORT_RO l;DEL l;SORT_RO m BY w*'));
+    deepEqual(replies, [2, ['1', '2'], 1, ['2', '1']]);
+  }
+  const reads = split('DUMP m;DUMP z;DUMP h;SORT_RO m;SORT_RO z ALPHA;SORT_RO x');
+  const linked = await sim.pipeline('n1', reads);
+  deepEqual(linked.slice(3), [['1', '2'], ['a', 'b'], []]);
+  equal(await sim.send('n1', 'RPUSH', 'large', ...Array(2_000).fill('element')), 2_000);
+  await sim.world.runFor(2_000);
+  await sim.cut();
+  for (const name of sim.cluster.names) {
+    deepEqual(await sim.pipelineLocally(name, reads), linked);
+    const mixed = split('SADD m 3;SORT_RO m;SREM m 3;DUMP m;SADD m 4;SREM m 4 1;SADD m 1');
+    const replies = await sim.pipelineLocally(name, mixed);
+    deepEqual(replies.slice(0, 4), [1, ['1', '2', '3'], 1, linked[0]]);
+  }
+  for (const words of split('SORT_RO m BY w*;SORT_RO large ALPHA;DUMP large')) {
+    match(errorOf(await sim.send('n3', ...words)), /needs a majority/);
+  }
+});
