@@ -66,6 +66,9 @@ const CONNECTED_MS = 1_500;
 const FAULTS_MS = 10_000;
 /** The mean time between two cuts of a data center among the faults, and their mean length. */
 const RANDOM_CUT_MS = 2_000;
+const CUT_SAMPLE_MS = 50;
+/** A link with a longer delay counts as cut. */
+const DELAY_MS_MAX = 200;
 const TINY_STORAGE_CHANCE = 0.2;
 
 export function runActiveActive(
@@ -179,7 +182,7 @@ class ActiveActiveRun {
       number: ++this.#roundCount,
       cut: undefined,
       doQuorumsOverlap: true,
-      rebuiltSites: [],
+      cutsAfterLoss: [],
       areClocksRight,
     };
   }
@@ -205,13 +208,11 @@ class ActiveActiveRun {
     this.#faults.start();
     const working = this.#workload.run(round, this.#sites, FAULTS_MS);
     const striking = this.#cutRandomly(world.nowMs + FAULTS_MS).then(() => this.#faults.stop());
-    await world.settle(Promise.all([working, striking]));
+    const playing = Promise.all([working, striking]);
+    await world.settle(Promise.all([playing, this.#recordCutsAfterLoss(round, playing)]));
     const { copies, nodes } = this.#layout;
     const hasSpareNodes = hasMoves || this.#sites.some((site) => nodes[site] !== copies[site]);
     round.doQuorumsOverlap = !this.#faults.hasDestroyed && !(this.#isSloppy && hasSpareNodes);
-    if (this.#faults.hasDestroyed) {
-      round.rebuiltSites = this.#sites.filter((site) => copies[site] === 1);
-    }
     await waitForRecovery(this.#nodes);
     await this.#faults.moves.settle();
     await waitUntilRebuilt(this.#nodes);
@@ -235,6 +236,39 @@ class ActiveActiveRun {
       if (world.nowMs < endMs) await pause();
       world.network.healAll();
     }
+  }
+
+  async #recordCutsAfterLoss(round: Round, playing: Promise<unknown>): Promise<void> {
+    const { world } = this.#sim;
+    const sites = this.#sites.filter((site) => this.#layout.copies[site] === 1);
+    let isPlaying = sites.length > 0;
+    const stop = () => {
+      isPlaying = false;
+    };
+    playing.then(stop, stop);
+    while (isPlaying) {
+      await world.sleep(CUT_SAMPLE_MS);
+      if (!this.#faults.hasDestroyed) continue;
+      const times = { fromMs: world.nowMs - CUT_SAMPLE_MS, toMs: world.nowMs + CUT_SAMPLE_MS };
+      for (const site of sites) {
+        const isLinked = this.#sites.some((other) => other !== site && this.#reaches(site, other));
+        if (!isLinked) round.cutsAfterLoss.push({ site, ...times });
+      }
+    }
+  }
+
+  /** Whether each node of a data center can get responses from each node of the other. */
+  #reaches(site: string, other: string): boolean {
+    const { cluster, world } = this.#sim;
+    const isOpen = (from: string, to: string) => {
+      return !world.network.isCut(from, to) && world.network.isReliable(from, to, DELAY_MS_MAX);
+    };
+    return this.#sim.in(other).every((far) => {
+      if (cluster.node(far) === undefined || cluster.machineOf(far).isPaused) return false;
+      return this.#sim.in(site).every((near) => {
+        return isOpen(near, far) && isOpen(far, near) && cluster.wouldSendTo(near, far);
+      });
+    });
   }
 
   #cutOff(site: string): void {

@@ -34,8 +34,8 @@ export interface Round {
   cut: Cut | undefined;
   /** Whether every two quorums of one data center have had a replica in common. */
   doQuorumsOverlap: boolean;
-  /** The data centers whose only copy may have been lost. It answers while it is rebuilt. */
-  rebuiltSites: readonly string[];
+  /** When a data center whose only copy may have been lost has reached no other data center. */
+  readonly cutsAfterLoss: Cut[];
   areClocksRight: boolean;
 }
 
@@ -56,10 +56,17 @@ export interface Request {
 const CLOCK_ERROR_MS = 20;
 
 export function mustHaveSeen(later: Request, earlier: Request): boolean {
-  if (earlier.outcome !== 'ok' || later.round.rebuiltSites.includes(later.site)) return false;
+  if (earlier.outcome !== 'ok' || mayHaveUsedEmptyCopy(later)) return false;
   if (later.round !== earlier.round) return later.round.number > earlier.round.number;
   const isNear = later.site === earlier.site && later.round.doQuorumsOverlap;
   return isNear && earlier.endMs <= later.sentMs;
+}
+
+/** During a cut, the only copy of a data center answers even while it is rebuilt. */
+function mayHaveUsedEmptyCopy({ endMs, round, sentMs, site }: Request): boolean {
+  return round.cutsAfterLoss.some((cut) => {
+    return cut.site === site && cut.fromMs <= endMs && sentMs <= cut.toMs;
+  });
 }
 
 export function mayHaveSeen(later: Request, earlier: Request): boolean {

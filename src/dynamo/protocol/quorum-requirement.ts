@@ -258,6 +258,27 @@ export function mayCountRebuilding(
   return rebuilding >= Math.max(copies, majority(n));
 }
 
+/**
+ * A `local-quorum` in a data center with one copy is that copy alone. While it is rebuilt, it may
+ * lack acknowledged writes. Returns the clause that stands in for it: half of the reachable
+ * primaries in other data centers. Returns undefined for any other requirement, or during a cut.
+ */
+export function findRemoteClause(
+  view: MemberLocations & Record<'isAlive' | 'isUnknown', (member: MemberIndex) => boolean>,
+  { copies }: Keyspace,
+  primaries: readonly MemberIndex[],
+  need: QuorumRequirement,
+): Clause | undefined {
+  const dataCenter = need.length === 1 ? need[0]?.dataCenter : undefined;
+  if (dataCenter === undefined || copies?.[dataCenter] !== 1) return undefined;
+  const among = primaries.filter((member) => {
+    if (view.dataCenterOf(member) === dataCenter) return false;
+    // A node that has just started has no evidence of a cut.
+    return view.isAlive(member) || view.isUnknown(member);
+  });
+  return among.length === 0 ? undefined : { among, needed: Math.ceil(among.length / 2) };
+}
+
 /** Cache for fromAny(), because nearly every request uses such a requirement. */
 const FROM_ANY: QuorumRequirement[] = [];
 

@@ -23,6 +23,7 @@ import type {
 import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import {
   countsTowardClause,
+  findRemoteClause,
   isMetBy,
   levelSeeingAllWrites,
   listSubstitutes,
@@ -242,6 +243,8 @@ async function collectListings(
     // Replicas that are being rebuilt count under the same conditions as in
     // quorum/quorum-reader.ts.
     const haveAllResponded = eligible.every((member) => held.has(member));
+    const remote = haveAllResponded && findRemoteClause(view, keyspace, primaries, clauses);
+    if (remote) clauses.push(remote);
     if (haveAllResponded || mayCountRebuilding(rebuilding, keyspace)) continue;
     if (substitutes !== undefined && got() === clause.needed - 1) {
       clauses.push(...substitutes);

@@ -29,6 +29,7 @@ import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import {
   type Clause,
   countsTowardClause,
+  findRemoteClause,
   mayCountRebuilding,
   type QuorumRequirement,
 } from '../../protocol/quorum-requirement.ts';
@@ -124,7 +125,16 @@ export class QuorumReader {
   /** Collects the missing responses, merges them with the local copy, and returns the result. */
   #finish(collector: VersionCollector): MaybePromise<ReadResult> {
     if (collector.task.quorum.isDecided()) return this.#complete(collector);
-    return collector.run().then(() => this.#complete(collector));
+    return collector.run().then(() => this.#readRemotely(collector) ?? this.#complete(collector));
+  }
+
+  /** Repeats the read in other data centers if its quorum is an only copy that is being rebuilt. */
+  #readRemotely({ task }: VersionCollector): MaybePromise<ReadResult> | undefined {
+    const { at, keyspace, options, quorum } = task;
+    if (!quorum.hasRebuilding) return undefined;
+    const { view } = this.#context;
+    const remote = findRemoteClause(view, keyspace, view.primaries(keyspace, at.slot), quorum.need);
+    return remote && this.read(keyspace, at, { ...options, need: [remote] });
   }
 
   /**

@@ -84,6 +84,11 @@ export class ReadQuorum {
     return this.#rebuilding.length;
   }
 
+  /** Whether a rebuilding member has responded, even if it counts toward the quorum. */
+  get hasRebuilding(): boolean {
+    return this.#rebuilding.length + this.#trusted.length > 0;
+  }
+
   /** Lets rebuilding members count toward the quorum, until addFailure() withdraws a response. */
   countRebuilding(): void {
     this.#trusted = [...this.#trusted, ...this.#rebuilding];
