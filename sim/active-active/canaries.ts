@@ -28,7 +28,7 @@ export const CANARIES: Readonly<Record<Rule, Canary>> = {
   },
   'returned element': {
     name: 'a removal has no effect',
-    commands: answer(/^ZREM /, 1),
+    commands: answer(/^(HDEL|SREM|ZREM) /, 1),
   },
   'wrong winner': {
     name: 'the first write of a field wins',
