@@ -23,7 +23,7 @@ import { LISTING_COMMANDS } from './commands/listing-commands.ts';
 import { PUBSUB_COMMANDS } from './commands/pubsub-commands.ts';
 import { SCAN_COMMANDS } from './commands/scan-commands.ts';
 import { SCRIPT_COMMANDS } from './commands/script-commands.ts';
-import { SEARCH_COMMANDS } from './commands/search-commands.ts';
+import { SEARCH_COMMANDS } from './commands/search/search-commands.ts';
 import { SENTINEL_COMMANDS } from './commands/sentinel-commands.ts';
 import { SERVER_COMMANDS } from './commands/server-commands.ts';
 import { requireCluster } from './commands/standalone-mode.ts';

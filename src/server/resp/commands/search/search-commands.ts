@@ -1,75 +1,52 @@
 // The commands of search: FT.CREATE, FT.SEARCH and their relatives. Any node answers for the whole
 // cluster, from its own copy of the index (cluster/node/search/).
 
-import { KvorumError } from '../../../base/errors.ts';
-import { SEARCH_RELEASE } from '../../../base/release.ts';
-import type { IndexName } from '../../../cluster/node/search/index-definitions.ts';
-import type { SearchIndexes } from '../../../cluster/node/search/search-indexes.ts';
-import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
-import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
-import { parseDefinition, parseRecordedDefinition } from '../../../parts/search/definition.ts';
-import { abbreviate, SearchError } from '../../../parts/search/option-reader.ts';
-import type { SearchIndex } from '../../../parts/search/search-index.ts';
-import { parseSearchRequest } from '../../../parts/search/search-request.ts';
-import { withCommand } from '../../../redis/commands/call.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
-import { deleteKeys } from '../../../redis/commands/keys/keys.ts';
+import { SEARCH_RELEASE } from '../../../../base/release.ts';
+import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
+import { databaseAt } from '../../../../dynamo/protocol/keyspace.ts';
+import { parseDefinition, parseRecordedDefinition } from '../../../../parts/search/definition.ts';
+import { abbreviate, SearchError } from '../../../../parts/search/option-reader.ts';
+import type { SearchIndex } from '../../../../parts/search/search-index.ts';
+import { withCommand } from '../../../../redis/commands/call.ts';
+import { deleteKeys } from '../../../../redis/commands/keys/keys.ts';
 import {
   error,
-  errorWithBytes,
   isError,
   lineWithBytes,
   OK,
   type Reply,
-} from '../../../redis/commands/replies/reply.ts';
+} from '../../../../redis/commands/replies/reply.ts';
 import {
   checkIndexRights,
-  findReadableKeys,
-  IndexDenial,
   mayDeleteDocument,
-  recheckQuery,
-} from '../../../redis/commands/search/index-rights.ts';
-import { infoReply, searchReply } from '../../../redis/commands/search/search-replies.ts';
-import { inBatches, TimeSlices } from '../../../redis/commands/time-slices.ts';
-import { KEYLESS } from '../../../redis/commands/trait-families.ts';
-import type { RowTraits } from '../../../redis/commands/traits.ts';
+} from '../../../../redis/commands/search/index-rights.ts';
+import { infoReply } from '../../../../redis/commands/search/search-replies.ts';
+import { inBatches, TimeSlices } from '../../../../redis/commands/time-slices.ts';
+import type { RowTraits } from '../../../../redis/commands/traits.ts';
+import { type ClientCall, serverCommands } from '../../../../redis/server-state/client-call.ts';
+import { runQuery } from './run-query.ts';
 import {
-  type ClientCall,
-  type ServerRow,
-  serverCommands,
-} from '../../../redis/server-state/client-call.ts';
+  INDEX_USE,
+  indexNameOf,
+  openIndex,
+  type SearchRow,
+  toByteString,
+  toServerRow,
+  UNKNOWN_INDEX,
+} from './search-call.ts';
 
-/** The documents that a query reads at once, and the keys that FT.DROPINDEX deletes at once. */
-const FETCHED_KEYS_MAX = 256;
+/** The keys that FT.DROPINDEX deletes at once. */
 const DELETED_KEYS_MAX = 1_000;
 
-/** Limits the evaluation of a query without TIMEOUT. A scan of a million vectors takes a second. */
-const DEFAULT_TIMEOUT_MS = 60_000;
-
-// Libraries compare these texts with those of Redis.
+/** Libraries compare this text with that of Redis. */
 const INDEX_EXISTS = new SearchError('Index already exists');
-const UNKNOWN_INDEX = new SearchError('Unknown index name');
-const TIMED_OUT = new SearchError('Timeout limit was reached');
 
-const CLIENT_GONE = new KvorumError('CLOSED', 'the client has disconnected', 'Connect again.');
-const NOT_OPEN = error('LOADING the node has not opened its indexes yet');
 const NO_KEY_PERMISSION = error(
   'NOPERM this user has no permissions to delete one of the documents of the index',
 );
 
-/** A query sees the earlier writes of its pipeline, and none of the later writes. */
-const INDEX_USE: RowTraits = {
-  ...KEYLESS,
-  order: 'query',
-  inTransaction: 'inspection',
-  inScript: 'unsupported',
-  wholeKeyspaces: 'selected',
-};
 const INDEX_CHANGE: RowTraits = { ...INDEX_USE, order: 'barrier', inTransaction: 'independent' };
 const INDEX_DROP: RowTraits = { ...INDEX_CHANGE, inTransaction: 'refused' };
-
-type SearchHandler = (call: ClientCall, search: SearchIndexes) => Promise<Reply>;
-type SearchRow = Omit<ServerRow, 'keys' | 'run' | 'since'> & { readonly run: SearchHandler };
 
 const ROWS: readonly SearchRow[] = [
   {
@@ -146,26 +123,7 @@ const ROWS: readonly SearchRow[] = [
   },
 ];
 
-export const SEARCH_COMMANDS = serverCommands(
-  'search',
-  ROWS.map((row) => ({
-    ...row,
-    keys: NO_KEYS,
-    since: '8.0.0',
-    async run(call) {
-      const { search } = call.store;
-      if (search === undefined) return NOT_OPEN;
-      try {
-        return await row.run(call, search);
-      } catch (thrown) {
-        if (thrown instanceof IndexDenial)
-          call.effects.recordDenial('key', undefined, thrown.pattern);
-        if (thrown instanceof SearchError) return errorWithBytes(thrown.message);
-        throw thrown;
-      }
-    },
-  })),
-);
+export const SEARCH_COMMANDS = serverCommands('search', ROWS.map(toServerRow));
 
 async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const name = indexNameOf(call);
@@ -234,36 +192,6 @@ async function deleteDocuments(call: ClientCall, index: SearchIndex): Promise<Re
   return undefined;
 }
 
-async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply> {
-  const { args, server, session, store } = call;
-  const name = indexNameOf(call);
-  const opened = await search.open(name, (definition) => {
-    findReadableKeys(call, definition);
-    return parseSearchRequest(definition, args.slice(2));
-  });
-  if (opened === undefined) throw new SearchError(`${name.name}: no such index`);
-  const { index, prepared: request } = opened;
-  const endMs = server.clock.monotonicMs() + (request.timeoutMs || DEFAULT_TIMEOUT_MS);
-  const checkActive = () => {
-    if (session.isClosed) throw CLIENT_GONE;
-    if (server.clock.monotonicMs() > endMs) throw TIMED_OUT;
-  };
-  const mayRead = findReadableKeys(call, index.definition);
-  const steps = index.search(request, {
-    nowMs: store.wallMs(),
-    mayRead,
-    replyBytesMax: commandLimits().replyBytesMax,
-  });
-  const page = await search.run(steps, checkActive);
-  for (;;) {
-    const keys = page.wantedKeys(FETCHED_KEYS_MAX);
-    recheckQuery(call, index.definition, { isFiltered: mayRead !== undefined, keys });
-    if (keys.length === 0) return search.run(searchReply(page, session), checkActive);
-    await opened.readDocuments(keys, (key, source) => search.run(page.accept(key, source)));
-    if (session.isClosed) throw CLIENT_GONE;
-  }
-}
-
 async function describeIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const index = await openIndex(call, search);
   const documents = await search.run(index.count(call.store.wallMs()));
@@ -274,24 +202,6 @@ async function listIndexes(call: ClientCall, search: SearchIndexes): Promise<Rep
   const database = databaseAt(call.store.keyspaces, call.keyspace);
   const records = (await search.definitions.list()).filter((each) => each.database === database);
   return { kind: 'set', items: records.map(({ words }) => lineWithBytes('simple', words[0]!)) };
-}
-
-async function openIndex(call: ClientCall, search: SearchIndexes): Promise<SearchIndex> {
-  const opened = await search.open(indexNameOf(call), (definition) => {
-    checkIndexRights(call, definition);
-  });
-  if (opened === undefined) throw UNKNOWN_INDEX;
-  // The user may have lost its rights while the index was built.
-  checkIndexRights(call, opened.index.definition);
-  return opened.index;
-}
-
-function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {
-  return { database: databaseAt(store.keyspaces, keyspace), name: toByteString(args[1] as Buffer) };
-}
-
-function toByteString(word: Buffer): string {
-  return word.toString('latin1');
 }
 
 function toBuffer(byteString: string): Buffer {

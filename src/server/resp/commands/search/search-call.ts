@@ -1,0 +1,70 @@
+// What the commands of search share: the form of their rows, their traits, and how they name and
+// open an index.
+
+import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
+import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
+import { databaseAt } from '../../../../dynamo/protocol/keyspace.ts';
+import { SearchError } from '../../../../parts/search/option-reader.ts';
+import type { SearchIndex } from '../../../../parts/search/search-index.ts';
+import { NO_KEYS } from '../../../../redis/commands/command.ts';
+import { error, errorWithBytes, type Reply } from '../../../../redis/commands/replies/reply.ts';
+import { checkIndexRights, IndexDenial } from '../../../../redis/commands/search/index-rights.ts';
+import { KEYLESS } from '../../../../redis/commands/trait-families.ts';
+import type { RowTraits } from '../../../../redis/commands/traits.ts';
+import type { ClientCall, ServerRow } from '../../../../redis/server-state/client-call.ts';
+
+/** Libraries compare this text with that of Redis. */
+export const UNKNOWN_INDEX = new SearchError('Unknown index name');
+
+const NOT_OPEN = error('LOADING the node has not opened its indexes yet');
+
+/** A query sees the earlier writes of its pipeline, and none of the later writes. */
+export const INDEX_USE: RowTraits = {
+  ...KEYLESS,
+  order: 'query',
+  inTransaction: 'inspection',
+  inScript: 'unsupported',
+  wholeKeyspaces: 'selected',
+};
+
+type SearchHandler = (call: ClientCall, search: SearchIndexes) => Promise<Reply>;
+export type SearchRow = Omit<ServerRow, 'keys' | 'run' | 'since'> & { readonly run: SearchHandler };
+
+/** Completes a row. A SearchError of its handler becomes the reply. */
+export function toServerRow(row: SearchRow): ServerRow {
+  return {
+    ...row,
+    keys: NO_KEYS,
+    since: '8.0.0',
+    async run(call) {
+      const { search } = call.store;
+      if (search === undefined) return NOT_OPEN;
+      try {
+        return await row.run(call, search);
+      } catch (thrown) {
+        if (thrown instanceof IndexDenial)
+          call.effects.recordDenial('key', undefined, thrown.pattern);
+        if (thrown instanceof SearchError) return errorWithBytes(thrown.message);
+        throw thrown;
+      }
+    },
+  };
+}
+
+export async function openIndex(call: ClientCall, search: SearchIndexes): Promise<SearchIndex> {
+  const opened = await search.open(indexNameOf(call), (definition) => {
+    checkIndexRights(call, definition);
+  });
+  if (opened === undefined) throw UNKNOWN_INDEX;
+  // The user may have lost its rights while the index was built.
+  checkIndexRights(call, opened.index.definition);
+  return opened.index;
+}
+
+export function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {
+  return { database: databaseAt(store.keyspaces, keyspace), name: toByteString(args[1] as Buffer) };
+}
+
+export function toByteString(word: Buffer): string {
+  return word.toString('latin1');
+}
