@@ -3,7 +3,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { EntityId, Repository, Schema } from 'redis-om';
-import { unsupported, urls } from './cluster.js';
+import { urls } from './cluster.js';
 
 // redis-om depends on an earlier node-redis than the other programs.
 const { createClient } = createRequire(import.meta.resolve('redis-om'))('redis');
@@ -15,11 +15,14 @@ const FIELDS = {
   genres: { type: 'string[]' },
   isLive: { type: 'boolean' },
   addedAt: { type: 'date' },
+  studio: { type: 'point' },
 };
+const LONDON = { longitude: -0.178, latitude: 51.532 };
+const BERLIN = { longitude: 13.378, latitude: 52.506 };
 const ALBUMS = [
-  ['Ann & Co.', 'Running Rivers', 1998, ['folk', 'hip-hop'], false, new Date('2020-01-01')],
-  ['Bob', 'The River Runs Dry', 2004, ['rock'], true, new Date('2022-01-01')],
-  ['Bob', 'Quiet Nights', 2011, ['folk'], false, new Date('2024-01-01')],
+  ['Ann & Co.', 'Running Rivers', 1998, ['folk', 'hip-hop'], false, new Date('2020-01-01'), LONDON],
+  ['Bob', 'The River Runs Dry', 2004, ['rock'], true, new Date('2022-01-01'), BERLIN],
+  ['Bob', 'Quiet Nights', 2011, ['folk'], false, new Date('2024-01-01'), LONDON],
 ].map((values) => Object.fromEntries(Object.keys(FIELDS).map((name, at) => [name, values[at]])));
 
 for (const dataStructure of ['JSON', 'HASH']) {
@@ -41,6 +44,9 @@ for (const dataStructure of ['JSON', 'HASH']) {
   deepEqual(await yearsOf(where('year').gt(1998).and('isLive').is.false()), [2011]);
   deepEqual(await yearsOf(where('artist').not.equals('Bob').or('year').eq(2011)), [1998, 2011]);
   deepEqual(await yearsOf(where('addedAt').after('2021-01-01')), [2004, 2011]);
+  const nearLondon = (circle) => circle.origin(-0.128, 51.507).radius(5).miles;
+  deepEqual(await yearsOf(where('studio').inRadius(nearLondon)), [1998, 2011]);
+  deepEqual(await yearsOf(where('studio').not.inRadius(nearLondon)), [2004]);
   equal((await reader.search().max('year')).title, 'Quiet Nights');
   deepEqual(await reader.search().sortDescending('title').pageOfIds(0, 1), [saved[1][EntityId]]);
   equal((await reader.search().all({ pageSize: 2 })).length, 3);
@@ -52,6 +58,4 @@ for (const dataStructure of ['JSON', 'HASH']) {
   await writer.dropIndex();
 }
 
-const places = new Repository(new Schema('place', { at: { type: 'point' } }), clients[0]);
-await unsupported('`point` fields', /does not support .*GEO/, () => places.createIndex());
 await Promise.all(clients.map((client) => client.quit()));

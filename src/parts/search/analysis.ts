@@ -1,10 +1,12 @@
-// Turns a document into what the index keeps of it: the words, tags, numbers and vectors of its
-// fields. As in Redis, a document with a value that does not suit its field is not indexed at all.
+// Turns a document into what the index keeps of it: the words, tags, numbers, geohashes and
+// vectors of its fields. As in Redis, a document with a value that does not suit its field is not
+// indexed at all.
 
 import { toByteString } from '../../base/byte-text.ts';
 import { isNumber, JsonError } from '../datatypes/json/value.ts';
 import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
 import type { IndexDefinition } from './definition.ts';
+import { encodeLocation } from './locations.ts';
 import { abbreviate, parseNumber, refuse, SearchError } from './option-reader.ts';
 import type { ScalarField, VectorField } from './schema-field.ts';
 import { computeDigest, type Selection, type SourceReader } from './source.ts';
@@ -53,6 +55,8 @@ export function* analyze(
       }
       const values = readValues(field, selection);
       if (!field.flags.has('NOINDEX')) tokens[ordinal] = yield* tokenize(definition, field, values);
+      // A location that is only sorted must be valid too.
+      else if (field.kind === 'GEO') yield* tokenize(definition, field, values);
       const sortValue = values[0] === undefined ? undefined : toSortValue(field, values[0]);
       if (sortValue !== undefined && sortValue !== tokens[ordinal]?.[0]) {
         sortValues[ordinal] = typeof sortValue === 'string' ? detach(sortValue) : sortValue;
@@ -138,6 +142,7 @@ function* tokenize(
 }
 
 function splitValue(field: ScalarField, value: Value): Iterable<Value> {
+  if (field.kind === 'GEO') return [encodeLocation(value as string)];
   if (typeof value === 'number' || value === '') return [value];
   return field.kind === 'TEXT' ? splitWords(value) : splitTags(field, value);
 }

@@ -13,8 +13,9 @@ import { SearchIndex } from './search-index.ts';
 const VECTOR = 'VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC COSINE';
 
 function createFixture(): SearchFixture {
-  return new SearchFixture(`SCHEMA t TEXT INDEXEMPTY g TAG INDEXMISSING n NUMERIC v ${VECTOR}`, {
-    a: toHash({ t: 'cats chase cats', g: 'x,yy', n: 1, v: toBlob(1, 2) }),
+  const schema = `SCHEMA t TEXT INDEXEMPTY g TAG INDEXMISSING n NUMERIC at GEO v ${VECTOR}`;
+  return new SearchFixture(schema, {
+    a: toHash({ t: 'cats chase cats', g: 'x,yy', n: 1, at: '1,2', v: toBlob(1, 2) }),
     b: toHash({ t: 'Dogs', n: 'inf', v: toBlob(0, 0) }),
     c: toHash({ t: '' }),
   });
@@ -42,7 +43,7 @@ test('FT.CREATE refuses by name what would change results, and accepts tuning', 
     'TEMPORARY 60 SCHEMA a TAG': /not support TEMPORARY/,
     'SKIPINITIALSCAN SCHEMA a TAG': /not support SKIPINITIALSCAN/,
     'LANGUAGE german SCHEMA a TEXT': /not support LANGUAGE GERMAN/,
-    'SCHEMA a GEO': /not support fields of the type GEO/,
+    'SCHEMA a GEOSHAPE FLAT': /not support fields of the type GEOSHAPE/,
     'SCHEMA a TEXT PHONETIC dm:en': /not support PHONETIC/,
     'Quick SCHEMA a TAG': /Unknown argument `Quick`/,
     'ON HASH': /No schema found/,
@@ -66,7 +67,19 @@ test('FT.SEARCH refuses by name what it lacks, and says where a query is wrong',
   const fixture = createFixture();
   const refusals = [
     ['%cat%', '', /not support fuzzy matching/],
-    ['@n:[1 2 3 km]', '', /not support GEO/],
+    ['@n:[1 2 3 km]', '', /Expected a GEO field at offset 0 near n/],
+    ['@at:[1 2]', '', /Expected a NUMERIC field/],
+    ['@at:[1 2 3]', '', /Syntax error at offset 10/],
+    ['@at:[(1 2 3 km]', '', /Syntax error/],
+    ['@at:[1 2 3 yards]', '', /Invalid GeoFilter unit/],
+    ['@at:[181 2 3 km]', '', /Invalid GeoFilter lat\/lon/],
+    ['@at:[1 -90.1 3 km]', '', /Invalid GeoFilter lat\/lon/],
+    ['@at:[1 2 0 km]', '', /Invalid GeoFilter radius/],
+    ['@at:[1 $y 3 km]', 'PARAMS 2 y north', /Invalid numeric value \(north\) for parameter `y`/],
+    ['*', 'GEOFILTER at 1 2 3', /GEOFILTER requires 5 arguments/],
+    ['*', 'GEOFILTER at 1 north 3 km', /Bad arguments for <lat>/],
+    ['*', 'GEOFILTER at 1 2 3 yards', /Unknown distance unit yards/],
+    ['*', 'GEOFILTER n 1 2 3 km', /Expected a GEO field/],
     ['cat', 'HIGHLIGHT', /not support HIGHLIGHT/],
     ['cat', 'SCORER TFIDF', /not support SCORER TFIDF/],
     ['cat', 'Fast', /Unknown argument `Fast` at position 3/],
@@ -113,6 +126,7 @@ test('any query with any options gives results or an error', () => {
   const query = joinPieces(
     `cats cats the ca* *at* w'c?t*' w'[ "cats,chase" "" ' " \\ ( ) (cat|dog) | - ~ * % : ; { } [ ]
      @t: @g: @t|g: @g:{x} @g:{yy*|$p} @n:[1,2] @n:[(0 inf] @n>=$p @n: 1e999 $p $v ismissing(@g) é
+     @at:[1,2,3,km] @at:[-180,90,inf,m] @at:[$p,-$p,1e-9,FT] @at:[1 1,1 km] $p]
      => =>{$slop:1;$inorder:true} =>{$weight:2} =>[KNN KNN 2 @v AS @v:[VECTOR_RANGE,1,$v] $v]`,
     fc.constantFrom(' ', ' ', ''),
   );
@@ -123,6 +137,7 @@ test('any query with any options gives results or an error', () => {
       'SORTBY LIMIT RETURN AS SLOP INORDER INKEYS INFIELDS FILTER WITHSCORES DESC 0 1 2 -1 n t v',
       fc.constant(' '),
     ),
+    joinPieces('0 1 1 -90 inf km mi', fc.constant(' ')).map((words) => `GEOFILTER at 1 ${words}`),
   );
   let accepted = 0;
   fc.assert(
@@ -143,7 +158,7 @@ test('any query with any options gives results or an error', () => {
 
 test('any definition gives an index or an error', () => {
   const pieces = joinPieces(
-    'ON JSON PREFIX STOPWORDS SCORE SCHEMA AS TEXT TAG TAG NUMERIC VECTOR FLAT DIM WEIGHT ' +
+    'ON JSON PREFIX STOPWORDS SCORE SCHEMA AS TEXT TAG TAG NUMERIC GEO VECTOR FLAT DIM WEIGHT ' +
       'SEPARATOR SORTABLE NOINDEX t t n $.t $..[ 0 1 2 99999999999',
     fc.constant(' '),
   );
@@ -163,7 +178,7 @@ test('a damaged chunk is refused, or gives an index that works', () => {
   const fixture = createFixture();
   const { definition } = fixture.index;
   const request = fixture.parse(
-    '~ca* ~@n:[0 9]=>[KNN 2 @v $v]',
+    '~ca* ~@n:[0 9] ~@at:[1 2 3 km]=>[KNN 2 @v $v]',
     'SORTBY t DIALECT 2 PARAMS 2 v',
     toBlob(1, 1),
   );

@@ -11,6 +11,7 @@ import {
   matchAll,
   matchAny,
   matchByTest,
+  matchCircle,
   matchRange,
   matchTerms,
   measureProbe,
@@ -77,6 +78,8 @@ export class ClauseBinder implements MatchContext {
       }
       case 'range':
         return matchRange(this, clause);
+      case 'circle':
+        return matchCircle(this, clause);
       case 'vector-range':
         return matchByTest((document) => {
           const distance = measureProbe(meter, clause.probe, document);

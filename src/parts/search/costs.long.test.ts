@@ -28,16 +28,20 @@ function countWork(t: TestContext, fixture: SearchFixture, query: string): numbe
 }
 
 test('a query with ten results costs the same with 10,000 documents as with 100,000', (t) => {
-  const fixture = new SearchFixture('SCHEMA group TAG kind TAG n NUMERIC text TEXT');
+  const fixture = new SearchFixture('SCHEMA group TAG kind TAG n NUMERIC text TEXT at GEO');
   const fieldsOf: FieldsOf = (n) => {
     const group = `g${Math.floor(n / 10)}x`;
-    return { group, kind: 'same', n, text: `common ${group}` };
+    // The groups lie on a grid with a spacing of 1 km, and their members are 1 m apart.
+    const at = `${(Math.floor(n / 10) % 30) / 100},${Math.floor(n / 300) / 100 + (n % 10) / 1e5}`;
+    return { group, kind: 'same', n, text: `common ${group}`, at };
   };
   const queries = [
     '@group:{g77x}',
     '@kind:{same} @n:[-inf +inf] -@group:{g1x} common @group:{g77x}',
     '@n:[770 779] @kind:{same}',
     'g77x* | missing',
+    '@at:[0.1 0.1 100 m]',
+    '@at:[0 0 inf km] @group:{g77x}',
   ];
   fill(fixture, 0, 10_000, fieldsOf);
   const small = queries.map((query) => countWork(t, fixture, query));

@@ -4,10 +4,12 @@
 // Scores are those of Redis' scorer BM25STD: the sum, over the words and tags that match, of
 // Okapi BM25 (Robertson and Zaragoza, 2009).
 
+import { distanceBetween, positionOf, scoreRangesOfCircle } from '../datatypes/sorted-sets/geo.ts';
 import type { Steps } from '../datatypes/steps.ts';
 import type { Document, DocumentStore, Postings } from './document-store.ts';
 import { occurInOrder, occurWithin, type Positions } from './proximity.ts';
-import { type Clause, isAbove, isBelow, type Proximity, type VectorProbe } from './query.ts';
+import { type Bound, type Clause, isAbove, isBelow, type Proximity, type VectorProbe } from './query.ts';
+import type { Field } from './schema-field.ts';
 import type { Watch } from './term-watches.ts';
 import { measureDistance } from './vectors.ts';
 import { COSTS, type WorkMeter } from './work-meter.ts';
@@ -93,32 +95,63 @@ export function matchByTest(score: (document: Document) => number): Matcher {
 }
 
 export function matchRange(
-  { store, meter }: MatchContext,
+  context: MatchContext,
   { field, min, max }: Extract<Clause, { kind: 'range' }>,
+): Matcher {
+  const matches = (value: number) => isAbove(value, min) && isBelow(value, max);
+  return matchNumbers(context, { field, ranges: [{ min, max }], matches, cost: COSTS.clause });
+}
+
+export function matchCircle(
+  context: MatchContext,
+  { field, circle: { center, radiusMeters } }: Extract<Clause, { kind: 'circle' }>,
+): Matcher {
+  const ranges = scoreRangesOfCircle(center, radiusMeters).map(([start, end]) => ({
+    min: { value: start, isExclusive: false },
+    max: { value: end, isExclusive: true },
+  }));
+  const matches = (geohash: number) => distanceBetween(center, positionOf(geohash)) <= radiusMeters;
+  return matchNumbers(context, { field, ranges, matches, cost: COSTS.visit });
+}
+
+interface NumberFilter {
+  readonly field: Field;
+  /** These disjoint ranges contain all numbers that match. */
+  readonly ranges: readonly { readonly min: Bound; readonly max: Bound }[];
+  matches(value: number): boolean;
+  /** The work of testing one number. */
+  readonly cost: number;
+}
+
+function matchNumbers(
+  { store, meter }: MatchContext,
+  { field, ranges, matches, cost }: NumberFilter,
 ): Matcher {
   return {
     *propose(countMax) {
       const lists: Postings[] = [];
       let count = 0;
-      for (const term of store.getDictionary(field).iterateFrom(min.value)) {
-        if (!isBelow(term.value as number, max)) break;
-        if (!isAbove(term.value as number, min)) continue;
-        lists.push(term);
-        count += term.count;
-        if (count > countMax) return undefined;
-        meter.charge(COSTS.visit);
-        if (meter.isStepOver()) yield;
+      for (const { min, max } of ranges) {
+        for (const term of store.getDictionary(field).iterateFrom(min.value)) {
+          if (!isBelow(term.value as number, max)) break;
+          if (!isAbove(term.value as number, min)) continue;
+          lists.push(term);
+          count += term.count;
+          if (count > countMax) return undefined;
+          meter.charge(COSTS.visit);
+          if (meter.isStepOver()) yield;
+        }
       }
       return { lists, count };
     },
     score(document) {
       const start = store.findFieldStart(document, field.ordinal);
       const end = document.termIds[field.ordinal] as number;
-      meter.charge((end - start) * COSTS.clause);
+      meter.charge((end - start) * cost);
       for (let at = start; at < end; at++) {
         const { value, dictionary } = store.getTerm(document.termIds[at] as number);
         if (dictionary === store.missingFields) break;
-        if (isAbove(value as number, min) && isBelow(value as number, max)) return 0;
+        if (matches(value as number)) return 0;
       }
       return NO_MATCH;
     },

@@ -18,14 +18,20 @@ const STEMS = {
   stalk: 'stalk',
 } as const;
 const STOP_WORD = 'the';
+const MAP_LATITUDE_MAX = 85.05112878;
+const EARTH_RADIUS_METERS = 6372797.560856;
 
 type Word = keyof typeof STEMS;
+
+type Place = readonly [longitude: number, latitude: number];
 
 interface Item {
   readonly words: readonly (Word | typeof STOP_WORD)[];
   readonly tags: readonly string[];
   readonly size: number | undefined;
   readonly point: readonly [number, number] | undefined;
+  /** A hash has at most one place. */
+  readonly places: readonly Place[];
 }
 
 interface Filter {
@@ -37,16 +43,56 @@ const word = fc.constantFrom(...(Object.keys(STEMS) as Word[]));
 const tag = fc.constantFrom('red', 'Red', 'rose', 'blue', 'dark blue', 'a-b', 'x', 'y', 'z');
 const small = fc.integer({ min: -8, max: 8 });
 const point = fc.tuple(small, small);
+const longitude = fc.oneof(
+  fc.constantFrom(-180, -179.999, 0, 179.999, 180),
+  fc.integer({ min: -18_000, max: 18_000 }).map((hundredths) => hundredths / 100),
+);
+const latitude = fc.oneof(
+  fc.constantFrom(-MAP_LATITUDE_MAX, -85, 0, 85, MAP_LATITUDE_MAX),
+  fc.integer({ min: -8_500, max: 8_500 }).map((hundredths) => hundredths / 100),
+);
+const place: fc.Arbitrary<Place> = fc.tuple(longitude, latitude);
+const center = fc.tuple(longitude, fc.oneof(latitude, latitude, fc.constantFrom(-90, -88, 87, 90)));
+const radiusMeters = fc.oneof(
+  fc.integer({ min: 0, max: 25 }).map((exponent) => 2 ** exponent),
+  fc.integer({ min: 1, max: 210 }).map((count) => count * 100_000),
+);
 const item: fc.Arbitrary<Item> = fc.record({
   words: fc.array(fc.oneof(word, word, fc.constant(STOP_WORD)), { maxLength: 4 }),
   tags: fc.array(tag, { maxLength: 2 }),
   size: fc.option(small, { nil: undefined }),
   point: fc.option(point, { nil: undefined }),
+  places: fc.array(place, { maxLength: 2 }),
 });
 
 function measure(from: readonly number[], to: readonly number[]): number {
   return (from[0]! - to[0]!) ** 2 + (from[1]! - to[1]!) ** 2;
 }
+
+/** Moves a coordinate to the center of its cell, as Redis does. */
+function snap(degrees: number, limit: number): number {
+  const width = (2 * limit) / 2 ** 26;
+  return Math.min(limit, (Math.floor(((degrees + limit) / (2 * limit)) * 2 ** 26) + 0.5) * width - limit);
+}
+
+/** Measures the angle between two vectors in space, whereas the index uses the haversine. */
+function measureMeters(from: Place, [east, north]: Place): number {
+  const toVector = (degrees: Place) => {
+    const [x, y] = degrees.map((each) => (each * Math.PI) / 180) as [number, number];
+    return [Math.cos(y) * Math.cos(x), Math.cos(y) * Math.sin(x), Math.sin(y)];
+  };
+  const one = toVector(from);
+  const other = toVector([snap(east, 180), snap(north, MAP_LATITUDE_MAX)]);
+  const difference = Math.hypot(...one.map((each, at) => each - other[at]!));
+  const sum = Math.hypot(...one.map((each, at) => each + other[at]!));
+  return 2 * Math.atan2(difference, sum) * EARTH_RADIUS_METERS;
+}
+
+const circle = fc.tuple(center, radiusMeters).map(([from, radius]) => ({
+  text: `@places:[${from.join(' ')} ${radius} m]`,
+  matches: ({ places }: Pick<Item, 'places'>) =>
+    places.some((each) => measureMeters(from, each) <= radius),
+}));
 
 const leaf: fc.Arbitrary<Filter> = fc.oneof(
   word.map((sought) => ({
@@ -73,6 +119,7 @@ const leaf: fc.Arbitrary<Filter> = fc.oneof(
     matches: ({ size = Number.NaN }: Item) =>
       isOpen ? min < size && size < max : min <= size && size <= max,
   })),
+  circle,
   fc.constant({ text: 'ismissing(@size)', matches: ({ size }: Item) => size === undefined }),
   fc.nat(60).map((radius) => ({
     text: `@point:[VECTOR_RANGE ${radius} $origin]`,
@@ -109,18 +156,21 @@ function createFixture(isJson: boolean): SearchFixture {
   const at = (name: string) => (isJson ? `$.${name} AS ${name}` : name);
   return new SearchFixture(
     `ON ${isJson ? 'JSON' : 'HASH'} SCHEMA ${at('words')} TEXT ${at('tags')} TAG ` +
-      `${at('size')} NUMERIC INDEXMISSING ` +
+      `${at('size')} NUMERIC INDEXMISSING ${at('places')} GEO ` +
       `${at('point')} VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2`,
   );
 }
 
-function toSource({ words, tags, size, point }: Item, isJson: boolean) {
-  if (isJson) return toJson({ words: words.join(', '), tags, size, point });
+function toSource({ words, tags, size, point, places }: Item, isJson: boolean) {
+  if (isJson) {
+    return toJson({ words: words.join(', '), tags, size, point, places: places.map(String) });
+  }
   return toHash({
     words: words.join(' '),
     tags: tags.join(' ,'),
     ...(size === undefined ? {} : { size }),
     ...(point === undefined ? {} : { point: toBlob(...point) }),
+    ...(places[0] === undefined ? {} : { places: places[0].join(' ') }),
   });
 }
 
@@ -141,7 +191,8 @@ test('queries return what a scan of a model finds', () => {
       for (const step of steps) {
         if (step === 'reload') fixture.reload();
         else if ('item' in step) {
-          model.set(step.key, step.item);
+          const places = isJson ? step.item.places : step.item.places.slice(0, 1);
+          model.set(step.key, { ...step.item, places });
           fixture.put(step.key, toSource(step.item, isJson));
         } else if ('deleted' in step) {
           model.delete(step.deleted);
@@ -170,6 +221,24 @@ test('queries return what a scan of a model finds', () => {
     { numRuns: 40 },
   );
   ok(selectiveQueries > 200, `${selectiveQueries} queries selected a part of the documents`);
+});
+
+test('a circle has the places that a scan finds, also at the poles and the antimeridian', () => {
+  const fixture = new SearchFixture('SCHEMA places GEO');
+  const places = fc.sample(place, 600);
+  for (const [at, each] of places.entries()) fixture.put(`k${at}`, toHash({ places: `${each}` }));
+  // With so many other documents, even the largest circle is searched by its cells.
+  for (let at = 0; at < 1_000; at++) fixture.put(`other${at}`, toHash({ name: 'no place' }));
+  let selectiveQueries = 0;
+  fc.assert(
+    fc.property(circle, ({ text, matches }) => {
+      const { length } = places.filter((each) => matches({ places: [each] }));
+      equal(fixture.search(text, 'LIMIT 0 0').total, length, text);
+      if (length > 0 && length < places.length) selectiveQueries += 1;
+    }),
+    { numRuns: 400 },
+  );
+  ok(selectiveQueries > 200, `${selectiveQueries} circles had a part of the places`);
 });
 
 test('a paused query or save sees the documents of its first step, whatever is written', () => {

@@ -126,6 +126,58 @@ test('tags and numbers filter documents', () => {
   equal(shop.find('*', 'FILTER price (80 inf'), 'b');
 });
 
+test('locations are found within a radius', () => {
+  const cities = new SearchFixture('SCHEMA at GEO INDEXMISSING SORTABLE hidden GEO NOINDEX', {
+    catania: toHash({ at: '15.087269,37.502669', hidden: '15,37' }),
+    palermo: toHash({ at: '13.361389 38.115556' }),
+    suva: toHash({ at: '178.44, -18.14' }),
+    nowhere: toHash({ name: 'Utopia' }),
+  });
+  for (const _ of ['built', 'loaded']) {
+    expectMatches(cities, `${DIALECT_2} PARAMS 8 x 15 y 37 r 200 unit km`, {
+      // GEODIST measures 166,274.15 m between the two cities.
+      '@at:[15.087269 37.502669 166275 m]': 'catania palermo',
+      '@at:[15.087269 37.502669 166.273 KM]': 'catania',
+      '@at:[15.087269 37.502669 103.4 mi]': 'catania palermo',
+      '@at:[15.087269 37.502669 545000 ft]': 'catania',
+      '@at:[$x $y $r $unit]': 'catania palermo',
+      '-@at:[$x $y 100 km]': 'nowhere palermo suva',
+      '@at:[-179 -18 300 km]': 'suva',
+      '@at:[0 90 5800 km]': 'palermo',
+      '@at:[0 0 inf m]': 'catania palermo suva',
+      '@hidden:[15 37 1 km]': '',
+      'ismissing(@at)': 'nowhere',
+    });
+    equal(cities.find('@at:[15 37 100 km]'), 'catania');
+    equal(cities.find('*', 'GEOFILTER at 15 37 200 km GEOFILTER at 13 38 99 km'), 'palermo');
+    equal(cities.list('*', 'SORTBY at'), 'palermo catania suva nowhere');
+    deepEqual(cities.read('@at:[178 -18 99 km]', 'RETURN 1 at'), [{ at: '178.44, -18.14' }]);
+    cities.reload();
+  }
+});
+
+test('a JSON field may have several locations, and a bad location is an indexing failure', () => {
+  const chains = new SearchFixture('ON JSON SCHEMA $.at AS at GEO', {
+    a: toJson({ at: ['10,50', null, '10.001,50', '-70,-30'] }),
+    b: toJson({ at: '10,50' }),
+    c: toJson({ at: null }),
+  });
+  expectMatches(chains, '', { '*': 'a b c', '@at:[10 50 1 km]': 'a b', '@at:[-70 -30 1 m]': 'a' });
+  const failures = [
+    ['', 'Invalid geo string'],
+    ['10', 'Invalid geo string'],
+    ['10,50,3', 'Invalid geo string'],
+    [['10,50', 'north,east'], 'Invalid geo string'],
+    ['10,86', 'Invalid geo coordinates: 10.000000, 86.000000'],
+    ['-180.5,0', 'Invalid geo coordinates: -180.500000, 0.000000'],
+    [[10, 50], 'Invalid JSON type for the GEO field at'],
+  ] as const;
+  for (const [at, reason] of failures) {
+    chains.put('b', toJson({ at }));
+    deepEqual([chains.find('*'), chains.index.failures.last], ['a c', { key: 'b', reason }]);
+  }
+});
+
 test('empty and missing values are found if the field indexes them', () => {
   const people = new SearchFixture(
     'SCHEMA team TAG CASESENSITIVE SEPARATOR ; INDEXEMPTY INDEXMISSING ' +

@@ -5,7 +5,7 @@
 //   sequence = factor {factor}
 //   factor  = ("-" | "~") factor | primary {"=>" attributes}
 //   primary = "(" union ")" | "*" | term | "ismissing(" @field ")" | @field comparison number
-//           | @field {"|" name} ":" (tags | range | factor)
+//           | @field {"|" name} ":" (tags | range | circle | factor)
 //
 // Dialect 1 binds differently: `|` is tighter than a sequence, adjacent words form one primary,
 // and `-` and `~` extend over the factors that follow. It also matches nothing for a field that is
@@ -235,7 +235,7 @@ class QueryParser {
     }
     if (names.length === 1 && lexer.skip('[')) {
       if (!lexer.skipKeyword('VECTOR_RANGE')) {
-        return this.#terms.parseRange(this.#findField(name, 'NUMERIC'));
+        return this.#terms.parseRangeOrCircle((kind) => this.#findField(name, kind));
       }
       const field = this.#getVectorField(name);
       const radius = this.#terms.parseNumber();

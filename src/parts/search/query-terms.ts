@@ -1,11 +1,12 @@
-// Parses the parts of a query that do not nest: words, patterns, tags, ranges, vectors, and the
-// parameters that stand for them.
+// Parses the parts of a query that do not nest: words, patterns, tags, ranges, circles, vectors, and
+// the parameters that stand for them.
 
 import { Glob, INNER_TOKENS_MAX, literalPrefix } from '../../base/glob.ts';
-import { abbreviate, parseCount, parseNumber, refuse, refuseUnsupported } from './option-reader.ts';
+import { createCircle, findMetersPerUnit } from './locations.ts';
+import { abbreviate, parseCount, parseNumber, refuse } from './option-reader.ts';
 import type { Bound, Clause, Pattern } from './query.ts';
 import type { QueryLexer, QueryToken } from './query-lexer.ts';
-import type { Field, VectorField } from './schema-field.ts';
+import type { Field, FieldKind, VectorField } from './schema-field.ts';
 import { countBlobBytes, decodeVector, type Vector } from './vectors.ts';
 import { normalize, removeEscapes, TERM_BYTES_MAX } from './words.ts';
 
@@ -96,13 +97,24 @@ export class TermParser {
     return field === undefined ? { kind: 'none' } : { kind: 'tags', field, tags };
   }
 
-  /** Parses the rest of `[min max]` or `[value]`, after the bracket. */
-  parseRange(field: Field | undefined): Clause {
+  /** Parses `[value]`, `[min max]` or `[longitude latitude radius unit]`, after the bracket. */
+  parseRangeOrCircle(findField: (kind: FieldKind) => Field | undefined): Clause {
+    const lexer = this.#lexer;
     const min = this.#parseBound();
-    const max = this.#lexer.isAt(']') && !min.isExclusive ? min : this.#parseBound();
-    if (this.#lexer.peek().kind === 'number') refuseUnsupported('GEO queries');
-    this.#lexer.expect(']');
-    return field === undefined ? { kind: 'none' } : { kind: 'range', field, min, max };
+    const max = lexer.isAt(']') && !min.isExclusive ? min : this.#parseBound();
+    if (lexer.skip(']')) {
+      const field = findField('NUMERIC');
+      return field === undefined ? { kind: 'none' } : { kind: 'range', field, min, max };
+    }
+    if (min.isExclusive || max.isExclusive) lexer.refuseAt(lexer.peek());
+    const radius = this.parseNumber();
+    const unit = this.resolve(lexer.next());
+    lexer.expect(']');
+    const field = findField('GEO');
+    const metersPerUnit = findMetersPerUnit(unit) ?? refuse('Invalid GeoFilter unit');
+    const center = { longitude: min.value, latitude: max.value };
+    const circle = createCircle(center, radius * metersPerUnit);
+    return field === undefined ? { kind: 'none' } : { kind: 'circle', field, circle };
   }
 
   /** Parses an operator, such as `>=`, and its number. */

@@ -1,6 +1,7 @@
 // The syntax tree of a query. Its parameters are substituted, its fields are resolved, and its
 // words and tags are normalized, so it can run on any index with the same definition.
 
+import type { Circle } from './locations.ts';
 import type { Field, VectorField } from './schema-field.ts';
 import type { Vector } from './vectors.ts';
 
@@ -47,6 +48,7 @@ export type Clause =
   | { readonly kind: 'phrase'; readonly fields: FieldSet; readonly words: readonly string[] }
   | { readonly kind: 'tags'; readonly field: Field; readonly tags: readonly (string | Pattern)[] }
   | { readonly kind: 'range'; readonly field: Field; readonly min: Bound; readonly max: Bound }
+  | { readonly kind: 'circle'; readonly field: Field; readonly circle: Circle }
   | { readonly kind: 'missing'; readonly field: Field }
   | { readonly kind: 'vector-range'; readonly probe: VectorProbe; readonly radius: number }
   | { readonly kind: 'and'; readonly children: readonly Clause[]; readonly proximity: Proximity }

@@ -137,7 +137,7 @@ function readTokens(reader: ByteReader, known: Value[], { kind }: Field): Token[
   while (tokens.length < count) {
     const token = readValue(reader, known);
     const isGap = token === null && kind === 'TEXT' && tokens.length > 0;
-    if (kind === 'NUMERIC') requireNumber(token);
+    if (kind === 'NUMERIC' || kind === 'GEO') requireNumber(token);
     else if (typeof token !== 'string' && !isGap) throw badBytes('a saved index lacks a string');
     tokens.push(token);
   }

@@ -1,6 +1,6 @@
 // The fields of an index, and their syntax after the word SCHEMA of FT.CREATE:
 //
-//   identifier [AS name] TEXT | TAG | NUMERIC [option …]
+//   identifier [AS name] TEXT | TAG | NUMERIC | GEO [option …]
 //   identifier [AS name] VECTOR algorithm count attribute value … [INDEXMISSING]
 
 import { toByteString } from '../../base/byte-text.ts';
@@ -23,6 +23,7 @@ const FLAGS = {
   TEXT: [...COMMON_FLAGS, 'NOSTEM', 'WITHSUFFIXTRIE', 'INDEXEMPTY'],
   TAG: [...COMMON_FLAGS, 'CASESENSITIVE', 'WITHSUFFIXTRIE', 'INDEXEMPTY'],
   NUMERIC: COMMON_FLAGS,
+  GEO: COMMON_FLAGS,
   VECTOR: ['INDEXMISSING'],
 } as const;
 
@@ -62,7 +63,7 @@ interface BaseField extends Location {
 }
 
 export interface ScalarField extends BaseField {
-  readonly kind: 'TEXT' | 'TAG' | 'NUMERIC';
+  readonly kind: 'TEXT' | 'TAG' | 'NUMERIC' | 'GEO';
   /** For TEXT, how often a word counts in the rank. */
   readonly weight: number;
   /** For TAG, the character between tags. If it is empty, a value is a single tag. */
@@ -98,10 +99,10 @@ export function readField(reader: OptionReader, location: Location, ordinal: num
     if (reader.skip('INDEXMISSING')) flags.add('INDEXMISSING');
     return { ...base, ...attributes, kind };
   }
-  if (kind === 'GEO' || kind === 'GEOSHAPE') {
-    refuseUnsupported(`fields of the type ${kind}`, 'Index the coordinates as NUMERIC fields.');
+  if (kind === 'GEOSHAPE') {
+    refuseUnsupported('fields of the type GEOSHAPE', 'Index points in a GEO field.');
   }
-  if (kind !== 'TEXT' && kind !== 'TAG' && kind !== 'NUMERIC') {
+  if (kind !== 'TEXT' && kind !== 'TAG' && kind !== 'NUMERIC' && kind !== 'GEO') {
     return refuse(`Invalid field type for field \`${abbreviate(name)}\``);
   }
   let weight = 1;

@@ -2,6 +2,7 @@
 // results.
 
 import { type IndexDefinition, readLanguage } from './definition.ts';
+import { createCircle, findMetersPerUnit } from './locations.ts';
 import {
   abbreviate,
   OptionReader,
@@ -43,7 +44,6 @@ const FLAGS = [
 const UNSUPPORTED_OPTIONS = [
   'EXPANDER',
   'EXPLAINSCORE',
-  'GEOFILTER',
   'HIGHLIGHT',
   'PAYLOAD',
   'SUMMARIZE',
@@ -187,8 +187,9 @@ function readOptions(definition: IndexDefinition, reader: OptionReader): Options
     else if (option === 'FORMAT') requireValue(reader, option, ['STRING']);
     else if (option === 'SLOP') {
       options.slop = reader.skip('-1') ? ANY_PROXIMITY.slop : reader.readCount(option);
-    } else if (option === 'FILTER') {
-      if (options.filters.push(readFilter(definition, reader)) > CLAUSES_MAX) {
+    } else if (option === 'FILTER' || option === 'GEOFILTER') {
+      const read = option === 'FILTER' ? readFilter : readGeoFilter;
+      if (options.filters.push(read(definition, reader)) > CLAUSES_MAX) {
         refuseArgument(option, `Expected at most ${CLAUSES_MAX} filters`);
       }
     } else if (option === 'SORTBY') {
@@ -242,6 +243,21 @@ function readFilter(definition: IndexDefinition, reader: OptionReader): Clause {
   };
   if (field?.kind !== 'NUMERIC') return refuseArgument('FILTER', 'Expected a NUMERIC field');
   return { kind: 'range', field, min: readBound(), max: readBound() };
+}
+
+/** Reads `field longitude latitude radius unit`. */
+function readGeoFilter(definition: IndexDefinition, reader: OptionReader): Clause {
+  const words = Array.from({ length: 5 }, () =>
+    reader.isAtEnd ? refuse('GEOFILTER requires 5 arguments') : reader.readBytes('GEOFILTER'),
+  );
+  const filter = new OptionReader(words);
+  const field = definition.fieldsByName.get(filter.readText('<geo property>'));
+  const center = { longitude: filter.readNumber('<lon>'), latitude: filter.readNumber('<lat>') };
+  const radius = filter.readNumber('<radius>');
+  const unit = abbreviate(filter.readText('<unit>'));
+  const metersPerUnit = findMetersPerUnit(unit) ?? refuse(`Unknown distance unit ${unit}`);
+  if (field?.kind !== 'GEO') return refuseArgument('GEOFILTER', 'Expected a GEO field');
+  return { kind: 'circle', field, circle: createCircle(center, radius * metersPerUnit) };
 }
 
 type NamedColumns = ReadonlyMap<string, SortOrder['column']>;

@@ -13,6 +13,13 @@ export type Shape =
   | { readonly width: number; readonly height: number }
   | { readonly vertices: readonly Position[] };
 
+export const METERS_PER_UNIT: ReadonlyMap<string, number> = new Map([
+  ['m', 1],
+  ['km', 1000],
+  ['ft', 0.3048],
+  ['mi', 1609.34],
+]);
+
 const LONGITUDE_MAX = 180;
 /** The limit of the Web Mercator projection. */
 const LATITUDE_MAX = 85.05112878;
@@ -21,6 +28,8 @@ const BITS = 26;
 const EARTH_RADIUS_METERS = 6372797.560856;
 const HALF_EQUATOR_METERS = 20037726.37;
 const RADIANS_PER_DEGREE = Math.PI / 180;
+/** A circle is widened by this angle, about 6 cm, so that rounding loses no cell at its edge. */
+const MARGIN_RADIANS = 1e-8;
 const BASE32 = '0123456789bcdefghjkmnpqrstuvwxyz';
 
 export function isOnMap({ longitude, latitude }: Position): boolean {
@@ -87,7 +96,8 @@ export function distanceBetween(a: Position, b: Position): number {
   if (east === 0) return EARTH_RADIUS_METERS * Math.abs(to - from);
   const north = Math.sin((to - from) / 2);
   const haversine = north * north + Math.cos(from) * Math.cos(to) * east * east;
-  return 2 * EARTH_RADIUS_METERS * Math.asin(Math.sqrt(haversine));
+  // Between antipodes, rounding can make the haversine greater than 1.
+  return 2 * EARTH_RADIUS_METERS * Math.asin(Math.sqrt(Math.min(haversine, 1)));
 }
 
 /** Returns the distance of a position from the center, or undefined if it is outside the shape. */
@@ -158,6 +168,38 @@ function scoreRangesOfPolygon(vertices: readonly Position[]): (readonly [number,
     }
   }
   return ranges;
+}
+
+/**
+ * Returns disjoint ranges of scores that contain a circle. Each excludes its end. Unlike the nine
+ * cells of Redis, they also contain a circle around a pole, and the edges of the map.
+ */
+export function scoreRangesOfCircle(center: Position, radiusMeters: number): [number, number][] {
+  const angle = radiusMeters / EARTH_RADIUS_METERS + MARGIN_RADIANS;
+  const halfHeight = angle / RADIANS_PER_DEGREE;
+  const south = Math.max(center.latitude - halfHeight, -LATITUDE_MAX);
+  const north = Math.min(center.latitude + halfHeight, LATITUDE_MAX);
+  if (south > north) return [];
+  const containsPole = Math.abs(center.latitude) + halfHeight >= 90;
+  const sine = Math.sin(angle) / Math.cos(center.latitude * RADIANS_PER_DEGREE);
+  const halfWidth = containsPole || sine >= 1 ? 360 : Math.asin(sine) / RADIANS_PER_DEGREE;
+  // The parts beyond the antimeridian appear on the other side of the map.
+  const ranges = [-360, 0, 360].flatMap((turn) => {
+    const west = Math.max(center.longitude + turn - halfWidth, -LONGITUDE_MAX);
+    const east = Math.min(center.longitude + turn + halfWidth, LONGITUDE_MAX);
+    if (west > east) return [];
+    return scoreRangesOfPolygon([
+      { longitude: west, latitude: south },
+      { longitude: east, latitude: north },
+    ]);
+  });
+  const merged: [number, number][] = [];
+  for (const [start, end] of ranges.sort(([one], [other]) => one - other)) {
+    const last = merged.at(-1);
+    if (last !== undefined && start <= last[1]) last[1] = Math.max(last[1], end);
+    else merged.push([start, end]);
+  }
+  return merged;
 }
 
 /** The offsets of the cells around a center, in the order in which Redis reports their members. */

@@ -3,6 +3,7 @@
 import {
   centerOfPolygon,
   isOnMap,
+  METERS_PER_UNIT,
   type Position,
   positionOf,
   type Shape,
@@ -36,12 +37,6 @@ export interface Area {
   readonly metersPerUnit: number;
 }
 
-const UNITS = new Map([
-  ['m', 1],
-  ['km', 1000],
-  ['ft', 0.3048],
-  ['mi', 1609.34],
-]);
 const NOT_A_FLOAT = error('ERR value is not a valid float');
 const BAD_UNIT = error('ERR unsupported unit provided. please use M, KM, FT, MI');
 const NO_MEMBER = error('ERR could not decode requested zset member');
@@ -55,7 +50,7 @@ function parseDouble(word: Buffer | undefined, refusal = NOT_A_FLOAT): number {
 }
 
 export function parseUnit(word: Buffer | undefined): number {
-  return UNITS.get(optionOf(word)) ?? throwReply(BAD_UNIT);
+  return METERS_PER_UNIT.get(optionOf(word)) ?? throwReply(BAD_UNIT);
 }
 
 export function parsePosition(args: readonly Buffer[], at: number): Position {
