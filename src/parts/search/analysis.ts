@@ -1,10 +1,13 @@
 // Turns a document into what the index keeps of it: the words, tags, numbers, geohashes and
 // vectors of its fields. As in Redis, a document with a value that does not suit its field is not
 // indexed at all.
+//
+// A long value gets a fingerprint. While that stays the same, the value is not split again.
 
 import { toByteString } from '../../base/byte-text.ts';
 import { isNumber, JsonError } from '../datatypes/json/value.ts';
 import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
+import { xxh3 } from '../datatypes/strings/xxh3.ts';
 import type { IndexDefinition } from './definition.ts';
 import { encodeLocation } from './locations.ts';
 import { abbreviate, parseNumber, refuse, SearchError } from './option-reader.ts';
@@ -15,6 +18,10 @@ import { detach, normalize, splitWords, TERM_BYTES_MAX } from './words.ts';
 
 /** A field that is not SORTABLE is sorted by this many bytes, which each document must keep. */
 export const UNSORTABLE_BYTES_MAX = 128;
+/** Splitting a shorter text costs less than the rest of an update. */
+const FINGERPRINTED_BYTES_MIN = 512;
+/** Hashing this many bytes takes less than a millisecond. */
+const STEP_HASHED_BYTES = 128 * 1024;
 
 export type Value = string | number;
 /** Null separates the texts of a JSON array, so that no phrase spans two of them. */
@@ -27,6 +34,9 @@ export interface Analysis {
   readonly vectors: readonly (Vector | undefined)[];
   /** A field is sorted by its first token, unless it has a value here. */
   readonly sortValues: readonly (Value | undefined)[];
+  readonly fingerprints: readonly (number | undefined)[];
+  /** The ordinals of JSON fields with an array, a boolean or null, which no sort value shows. */
+  readonly inexactFields: readonly number[];
   readonly score: number;
   readonly digest: number;
 }
@@ -35,13 +45,22 @@ export interface Unindexable {
   readonly reason: string;
 }
 
+/** What the index holds of the previous version of a document. */
+export interface Predecessor {
+  readonly fingerprints: Analysis['fingerprints'];
+  getTokens(ordinal: number): readonly Token[] | undefined;
+}
+
 export function* analyze(
   definition: IndexDefinition,
   reader: SourceReader,
+  predecessor?: Predecessor,
 ): Steps<Analysis | Unindexable> {
-  const tokens: (Token[] | undefined)[] = [];
+  const tokens: (readonly Token[] | undefined)[] = [];
   const vectors: Vector[] = [];
   const sortValues: Value[] = [];
+  const fingerprints: number[] = [];
+  const inexactFields: number[] = [];
   try {
     for (const field of definition.fields) {
       const { ordinal } = field;
@@ -54,9 +73,18 @@ export function* analyze(
         continue;
       }
       const values = readValues(field, selection);
-      if (!field.flags.has('NOINDEX')) tokens[ordinal] = yield* tokenize(definition, field, values);
-      // A location that is only sorted must be valid too.
-      else if (field.kind === 'GEO') yield* tokenize(definition, field, values);
+      if (isInexact(selection)) inexactFields.push(ordinal);
+      if (!field.flags.has('NOINDEX')) {
+        const fingerprint = field.kind === 'NUMERIC' ? undefined : yield* takeFingerprint(values);
+        if (fingerprint !== undefined) fingerprints[ordinal] = fingerprint;
+        tokens[ordinal] =
+          fingerprint !== undefined && fingerprint === predecessor?.fingerprints[ordinal]
+            ? predecessor.getTokens(ordinal)
+            : yield* tokenize(definition, field, values);
+      } else if (field.kind === 'GEO') {
+        // A location that is only sorted must be valid too.
+        yield* tokenize(definition, field, values);
+      }
       const sortValue = values[0] === undefined ? undefined : toSortValue(field, values[0]);
       if (sortValue !== undefined && sortValue !== tokens[ordinal]?.[0]) {
         sortValues[ordinal] = typeof sortValue === 'string' ? detach(sortValue) : sortValue;
@@ -64,12 +92,32 @@ export function* analyze(
       yield;
     }
     const score = yield* readScore(definition, reader);
-    return { tokens, vectors, sortValues, score, digest: computeDigest(definition, reader.source) };
+    const digest = computeDigest(definition, reader.source);
+    return { tokens, vectors, sortValues, fingerprints, inexactFields, score, digest };
   } catch (error) {
     if (error instanceof SearchError) return { reason: error.message };
     if (error instanceof JsonError) return { reason: toByteString(error.message) };
     throw error;
   }
+}
+
+function isInexact(selection: NonNullable<Selection>): boolean {
+  if (Buffer.isBuffer(selection)) return false;
+  const [first] = selection;
+  return typeof first !== 'string' && !isNumber(first);
+}
+
+/** Returns a hash of 53 bits, unless the texts are short. A CRC would collide too often. */
+function* takeFingerprint(texts: readonly Value[]): Steps<number | undefined> {
+  // UTF-8 has no byte 0xff, so different JSON arrays give different results.
+  const joined = texts.join('\xff');
+  if (joined.length < FINGERPRINTED_BYTES_MIN) return undefined;
+  let hash = 0n;
+  for (let from = 0; from < joined.length; from += STEP_HASHED_BYTES) {
+    if (from > 0) yield;
+    hash = xxh3(Buffer.from(`${hash} ${joined.slice(from, from + STEP_HASHED_BYTES)}`, 'latin1'));
+  }
+  return Number(BigInt.asUintN(53, hash));
 }
 
 function* readScore(

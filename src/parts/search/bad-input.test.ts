@@ -66,7 +66,8 @@ test('FT.CREATE refuses by name what would change results, and accepts tuning', 
 test('FT.SEARCH refuses by name what it lacks, and says where a query is wrong', () => {
   const fixture = createFixture();
   const refusals = [
-    ['%cat%', '', /not support fuzzy matching/],
+    ['%%cat%', '', /Syntax error/],
+    ['%%%%cat%%%%', '', /Syntax error at offset 3 near %/],
     ['@n:[1 2 3 km]', '', /Expected a GEO field at offset 0 near n/],
     ['@at:[1 2]', '', /Expected a NUMERIC field/],
     ['@at:[1 2 3]', '', /Syntax error at offset 10/],
@@ -81,7 +82,8 @@ test('FT.SEARCH refuses by name what it lacks, and says where a query is wrong',
     ['*', 'GEOFILTER at 1 2 3 yards', /Unknown distance unit yards/],
     ['*', 'GEOFILTER n 1 2 3 km', /Expected a GEO field/],
     ['cat', 'HIGHLIGHT', /not support HIGHLIGHT/],
-    ['cat', 'SCORER TFIDF', /not support SCORER TFIDF/],
+    ['cat', 'SCORER HAMMING', /not support SCORER HAMMING/],
+    ['cat', 'SCORER BEST', /No such scorer BEST/],
     ['cat', 'Fast', /Unknown argument `Fast` at position 3/],
     ['cat', 'SORTBY size', /Property `size` not loaded nor in schema/],
     ['cat', 'LIMIT 0 1000001', /LIMIT exceeds maximum of 1000000/],
@@ -106,6 +108,7 @@ test('deep, huge and costly queries are refused', () => {
     ['cat '.repeat(5_000), /more than 4096 clauses/],
     [`"${'cat '.repeat(5_000)}"`, /more than 4096 clauses/],
     ['*at '.repeat(200), /more than 128 patterns/],
+    ['%cat% '.repeat(200), /more than 128 patterns/],
     ['x'.repeat(200_000), /longer than 131072 bytes/],
   ] as const;
   for (const [query, message] of refusals) {
@@ -127,6 +130,7 @@ test('any query with any options gives results or an error', () => {
     `cats cats the ca* *at* w'c?t*' w'[ "cats,chase" "" ' " \\ ( ) (cat|dog) | - ~ * % : ; { } [ ]
      @t: @g: @t|g: @g:{x} @g:{yy*|$p} @n:[1,2] @n:[(0 inf] @n>=$p @n: 1e999 $p $v ismissing(@g) é
      @at:[1,2,3,km] @at:[-180,90,inf,m] @at:[$p,-$p,1e-9,FT] @at:[1 1,1 km] $p]
+     %cat% %%$p%% %%%é%%% w'é?'
      => =>{$slop:1;$inorder:true} =>{$weight:2} =>[KNN KNN 2 @v AS @v:[VECTOR_RANGE,1,$v] $v]`,
     fc.constantFrom(' ', ' ', ''),
   );
@@ -137,6 +141,7 @@ test('any query with any options gives results or an error', () => {
       'SORTBY LIMIT RETURN AS SLOP INORDER INKEYS INFIELDS FILTER WITHSCORES DESC 0 1 2 -1 n t v',
       fc.constant(' '),
     ),
+    fc.constantFrom('TFIDF', 'BM25', 'DISMAX').map((name) => `SCORER ${name}`),
     joinPieces('0 1 1 -90 inf km mi', fc.constant(' ')).map((words) => `GEOFILTER at 1 ${words}`),
   );
   let accepted = 0;

@@ -15,13 +15,12 @@ import {
   matchRange,
   matchTerms,
   measureProbe,
+  measureSpread,
   NO_MATCH,
-  type Statistics,
-  saturate,
-  scoreTerm,
 } from './matchers.ts';
 import { refuse } from './option-reader.ts';
 import type { Clause, FieldSet, Pattern } from './query.ts';
+import { createScorer, type Scorer, type Scoring } from './scorers.ts';
 import { TermWatches, Watch } from './term-watches.ts';
 import { findStem } from './words.ts';
 import { COSTS, type WorkMeter } from './work-meter.ts';
@@ -31,33 +30,43 @@ export const EXPANSIONS_MAX = 250_000;
 
 export type KeyFilter = (key: string) => boolean;
 
-type Scorer = (watch: Watch, document: Document) => number;
+type WatchScorer = (watch: Watch, document: Document) => number;
+
+interface BinderOptions {
+  /** See Visibility. */
+  readonly mayRead: KeyFilter | undefined;
+  readonly scoring: Scoring;
+}
 
 export class ClauseBinder implements MatchContext {
   readonly store: DocumentStore;
   readonly meter: WorkMeter;
+  readonly scorer: Scorer;
   readonly watches: TermWatches;
   readonly #stemmedFields = new Map<FieldSet, FieldSet>();
   readonly #mayRead: KeyFilter | undefined;
-  readonly #statistics: Statistics | undefined;
   #expansionCount = 0;
 
-  /** See Visibility for `mayRead`. */
-  constructor(store: DocumentStore, meter: WorkMeter, mayRead: KeyFilter | undefined) {
+  constructor(store: DocumentStore, meter: WorkMeter, { mayRead, scoring }: BinderOptions) {
     this.#mayRead = mayRead;
-    this.#statistics = mayRead === undefined ? store : undefined;
+    this.scorer = createScorer({ store, meter, usesStatistics: mayRead === undefined }, scoring);
     this.store = store;
     this.meter = meter;
     this.watches = new TermWatches(store, meter);
+  }
+
+  /** Completes the score that `root` has just given to a document. */
+  finishScore(root: Matcher, score: number, document: Document): number {
+    return this.scorer.finish(score, document, () => measureSpread(this.meter, root));
   }
 
   *bind(clause: Clause): Steps<Matcher> {
     const { store, meter } = this;
     switch (clause.kind) {
       case 'all':
-        return matchByTest((document) => saturate(this.#statistics, document, 1));
+        return matchByTest((document) => this.scorer.scoreAll(document));
       case 'none':
-        return matchAny(meter, []);
+        return matchAny(this, []);
       case 'word':
         return yield* this.#bindWord(clause);
       case 'pattern':
@@ -88,7 +97,7 @@ export class ClauseBinder implements MatchContext {
       case 'and':
         return matchAll(meter, yield* this.#bindEach(clause.children), clause.proximity);
       case 'or':
-        return matchAny(meter, yield* this.#bindEach(clause.children));
+        return matchAny(this, yield* this.#bindEach(clause.children));
       case 'not': {
         const child = yield* this.bind(clause.child);
         return matchByTest((document) => (child.score(document) === NO_MATCH ? 0 : NO_MATCH));
@@ -122,14 +131,11 @@ export class ClauseBinder implements MatchContext {
     if (root !== word) forms.push(yield* this.#watchWord(stemmedFields, root));
     const stem = this.store.stems.get(root);
     if (stem !== undefined) {
-      const score: Scorer = (watch, document) =>
-        scoreTerm(this.#statistics, document, {
-          frequency: watch.count,
-          documentCount: stem.count,
-        });
+      const score: WatchScorer = (watch, document) =>
+        this.scorer.scoreTerm(document, watch.count, stem.count);
       forms.push(yield* this.#watch(stemmedFields, [...stem.words], score));
     }
-    return forms.length === 1 ? exact : matchAny(this.meter, forms);
+    return forms.length === 1 ? exact : matchAny(this, forms);
   }
 
   #findStemmedFields(fields: FieldSet): FieldSet {
@@ -141,7 +147,7 @@ export class ClauseBinder implements MatchContext {
   }
 
   *#bindTags({ field, tags }: Extract<Clause, { kind: 'tags' }>): Steps<Matcher> {
-    const { store } = this;
+    const { store, scorer } = this;
     const dictionary = store.getDictionary(field);
     const terms = new Set<Term>();
     for (const tag of tags) {
@@ -156,8 +162,7 @@ export class ClauseBinder implements MatchContext {
     return yield* this.#watch(new Set([field]), [...terms], ({ termIds }, document) => {
       let sum = 0;
       for (const id of termIds.length === 1 ? termIds : new Set(termIds)) {
-        const documentCount = store.getTerm(id).count;
-        sum += scoreTerm(this.#statistics, document, { frequency: 1, documentCount });
+        sum = scorer.combine(sum, scorer.scoreTerm(document, 1, store.getTerm(id).count));
       }
       return sum;
     });
@@ -201,11 +206,11 @@ export class ClauseBinder implements MatchContext {
     const { store } = this;
     return this.#watch(fields, words, ({ frequency, termIds }, document) => {
       const documentCount = store.getTerm(termIds[0] as number).count;
-      return scoreTerm(this.#statistics, document, { frequency, documentCount });
+      return this.scorer.scoreTerm(document, frequency, documentCount);
     });
   }
 
-  *#watch(fields: FieldSet, terms: readonly Term[], score: Scorer): Steps<Matcher> {
+  *#watch(fields: FieldSet, terms: readonly Term[], score: WatchScorer): Steps<Matcher> {
     const watch = new Watch(fields);
     let count = 0;
     for (const term of terms) {

@@ -33,10 +33,13 @@ export interface Document {
   termIds: readonly number[];
   vectors: readonly (Vector | undefined)[];
   sortValues: readonly (Value | undefined)[];
+  fingerprints: Analysis['fingerprints'];
+  inexactFields: Analysis['inexactFields'];
   /** The number of its words, each multiplied by the weight of its field. */
   length: number;
   readonly score: number;
-  readonly digest: number;
+  /** It changes if a write leaves all indexed values as they are. */
+  digest: number;
   readonly expiresAtMs: number;
   /** The document is part of the versions from `addedAt` up to, but not including, `retiredAt`. */
   addedAt: number;
@@ -70,6 +73,13 @@ export interface Stem {
 /** Returns the weight by which a word of this field counts, which Redis rounds down. */
 export function weighField(field: Field): number {
   return field.kind === 'TEXT' ? Math.max(1, Math.floor(field.weight)) : 0;
+}
+
+function areEqual(one?: ArrayLike<unknown>, other?: ArrayLike<unknown>): boolean {
+  if (one === undefined || other === undefined) return one === other;
+  if (one.length !== other.length) return false;
+  for (let at = 0; at < one.length; at++) if (!Object.is(one[at], other[at])) return false;
+  return true;
 }
 
 export class DocumentStore {
@@ -160,6 +170,26 @@ export class DocumentStore {
     return first.dictionary === this.missingFields ? undefined : first.value;
   }
 
+  /** Whether adding this analysis would give a document with the same indexed values. */
+  isUnchanged(document: Document, analysis: Analysis): boolean {
+    const hasSameField = ({ ordinal, flags }: Field) => {
+      const fingerprint = analysis.fingerprints[ordinal];
+      // The store does not tell a missing field from an empty field, unless it has INDEXMISSING.
+      const tokens = analysis.tokens[ordinal] ?? (flags.has('INDEXMISSING') ? undefined : NOTHING);
+      return (
+        fingerprint === document.fingerprints[ordinal] &&
+        (fingerprint !== undefined || areEqual(tokens, this.getTokens(document, ordinal))) &&
+        Object.is(analysis.sortValues[ordinal], document.sortValues[ordinal]) &&
+        areEqual(analysis.vectors[ordinal], document.vectors[ordinal])
+      );
+    };
+    return (
+      analysis.score === document.score &&
+      areEqual(analysis.inexactFields, document.inexactFields) &&
+      this.definition.fields.every(hasSameField)
+    );
+  }
+
   /** Keeps the documents of the current version until `close()` is called. */
   openSnapshot(): Snapshot {
     const snapshot = new Snapshot(this.#version, () => this.#snapshots.delete(snapshot));
@@ -174,6 +204,8 @@ export class DocumentStore {
       termIds: NOTHING,
       vectors: analysis.vectors.length === 0 ? NOTHING : analysis.vectors.slice(),
       sortValues: analysis.sortValues.length === 0 ? NOTHING : analysis.sortValues.slice(),
+      fingerprints: analysis.fingerprints.length === 0 ? NOTHING : analysis.fingerprints.slice(),
+      inexactFields: analysis.inexactFields.length === 0 ? NOTHING : analysis.inexactFields.slice(),
       length: 0,
       score: analysis.score,
       digest: analysis.digest,
@@ -299,6 +331,8 @@ export class DocumentStore {
     document.termIds = NOTHING;
     document.vectors = NOTHING;
     document.sortValues = NOTHING;
+    document.fingerprints = NOTHING;
+    document.inexactFields = NOTHING;
     const stems = new Set<Stem>();
     for (const id of ids) {
       const term = this.getTerm(id);

@@ -15,7 +15,7 @@ const VECTOR_BYTES = 256;
 
 export const FOOTPRINTS = {
   /** The object and its boxed numbers, which remain as a shell when the document is reclaimed. */
-  document: 176,
+  document: 192,
   /** The object, its array of documents, and its places in a dictionary. */
   term: 72 + ARRAY_BYTES + MAP_ENTRY_BYTES + 12,
   stem: 48 + ARRAY_BYTES + 17 * SLOT_BYTES + MAP_ENTRY_BYTES,
@@ -35,12 +35,15 @@ interface Contents {
   readonly termIds: readonly number[];
   readonly vectors: readonly (Vector | undefined)[];
   readonly sortValues: readonly (Value | undefined)[];
+  readonly fingerprints: readonly (number | undefined)[];
+  readonly inexactFields: readonly number[];
 }
 
 /** Returns the bytes that reclaiming a document frees, without the elements of its vectors. */
-export function measureDocument({ key, termIds, vectors, sortValues }: Contents): number {
+export function measureDocument(contents: Contents): number {
+  const { key, termIds, vectors, sortValues, fingerprints, inexactFields } = contents;
   let bytes = MAP_ENTRY_BYTES + measureValue(key);
-  for (const { length } of [termIds, vectors, sortValues]) {
+  for (const { length } of [termIds, vectors, sortValues, fingerprints, inexactFields]) {
     if (length > 0) bytes += ARRAY_BYTES + length * SLOT_BYTES;
   }
   for (const vector of vectors) if (vector !== undefined) bytes += VECTOR_BYTES;

@@ -40,7 +40,7 @@ export function* findHits(
   const snapshot = store.openSnapshot();
   try {
     const meter = new WorkMeter();
-    const binder = new ClauseBinder(store, meter, mayRead);
+    const binder = new ClauseBinder(store, meter, { mayRead, scoring: query.scoring });
     const root = yield* binder.bind(query.filter);
     const lists = yield* findCandidates(store, root);
     const seen = lists.length > 1 ? new Set<Document>() : undefined;
@@ -68,7 +68,7 @@ export function* findHits(
         collect({
           key: document.key,
           digest: document.digest,
-          score: score * document.score,
+          score: binder.finishScore(root, score, document),
           distances,
           sortValue:
             column?.kind === 'distance'

@@ -2,12 +2,7 @@
 // as its geohash of 52 bits, so it moves to the center of a cell that is up to 0.6 m wide. Nearby
 // locations have nearby geohashes, so a circle is covered by a few ranges of a field's dictionary.
 
-import {
-  isOnMap,
-  METERS_PER_UNIT,
-  type Position,
-  scoreOf,
-} from '../datatypes/sorted-sets/geo.ts';
+import { isOnMap, METERS_PER_UNIT, type Position, scoreOf } from '../datatypes/sorted-sets/geo.ts';
 import { parseNumber, refuse } from './option-reader.ts';
 
 /** The limit of Redis. */

@@ -1,15 +1,20 @@
 // The clauses of a query, bound to the terms of one index. A matcher has two jobs: it proposes
 // postings that contain all its matches, and it tests and scores one document.
-//
-// Scores are those of Redis' scorer BM25STD: the sum, over the words and tags that match, of
-// Okapi BM25 (Robertson and Zaragoza, 2009).
 
 import { distanceBetween, positionOf, scoreRangesOfCircle } from '../datatypes/sorted-sets/geo.ts';
 import type { Steps } from '../datatypes/steps.ts';
 import type { Document, DocumentStore, Postings } from './document-store.ts';
-import { occurInOrder, occurWithin, type Positions } from './proximity.ts';
-import { type Bound, type Clause, isAbove, isBelow, type Proximity, type VectorProbe } from './query.ts';
+import { findLeastDistance, occurInOrder, occurWithin, type Positions } from './proximity.ts';
+import {
+  type Bound,
+  type Clause,
+  isAbove,
+  isBelow,
+  type Proximity,
+  type VectorProbe,
+} from './query.ts';
 import type { Field } from './schema-field.ts';
+import type { Scorer } from './scorers.ts';
 import type { Watch } from './term-watches.ts';
 import { measureDistance } from './vectors.ts';
 import { COSTS, type WorkMeter } from './work-meter.ts';
@@ -19,9 +24,6 @@ export const NO_MATCH = -1;
 const NO_POSITIONS: Positions = [];
 /** Above this share of all documents, testing all of them is cheaper than merging postings. */
 const CANDIDATE_SHARE_MAX = 0.4;
-/** How quickly repetitions of a word stop counting, and how much the length of a text counts. */
-const BM25_K1 = 1.2;
-const BM25_B = 0.75;
 
 export interface Candidates {
   readonly lists: readonly Postings[];
@@ -36,44 +38,14 @@ export interface Matcher {
   score(document: Document): number;
   /** Returns the positions of the words that matched in the last document, if that matched. */
   findPositions(): Positions;
+  /** An intersection or a union returns its clauses that matched in that document. */
+  listMatchedParts?(): readonly Matcher[];
 }
 
 export interface MatchContext {
   readonly store: DocumentStore;
   readonly meter: WorkMeter;
-}
-
-/** What the scores use of all documents of an index. */
-export interface Statistics {
-  readonly all: { readonly count: number };
-  readonly averageLength: number;
-}
-
-/**
- * Scores a term that `documentCount` documents have, and this document `frequency` times. Without
- * statistics, the score depends on this document alone.
- */
-export function scoreTerm(
-  statistics: Statistics | undefined,
-  document: Document,
-  { frequency, documentCount }: { readonly frequency: number; readonly documentCount: number },
-): number {
-  const saturated = saturate(statistics, document, frequency);
-  if (statistics === undefined) return saturated;
-  const others = Math.max(0, statistics.all.count - documentCount);
-  return Math.log(1 + (others + 0.5) / (documentCount + 0.5)) * saturated;
-}
-
-export function saturate(
-  statistics: Statistics | undefined,
-  document: Document,
-  frequency: number,
-): number {
-  const averageLength = statistics?.averageLength ?? 0;
-  const relativeLength = averageLength > 0 ? document.length / averageLength : 1;
-  return (
-    (frequency * (BM25_K1 + 1)) / (frequency + BM25_K1 * (1 - BM25_B + BM25_B * relativeLength))
-  );
+  readonly scorer: Scorer;
 }
 
 /** Matches the documents in which a watch has found a term. */
@@ -124,7 +96,7 @@ interface NumberFilter {
 }
 
 function matchNumbers(
-  { store, meter }: MatchContext,
+  { store, meter, scorer }: MatchContext,
   { field, ranges, matches, cost }: NumberFilter,
 ): Matcher {
   return {
@@ -151,7 +123,7 @@ function matchNumbers(
       for (let at = start; at < end; at++) {
         const { value, dictionary } = store.getTerm(document.termIds[at] as number);
         if (dictionary === store.missingFields) break;
-        if (matches(value as number)) return 0;
+        if (matches(value as number)) return scorer.scoreNumber(document);
       }
       return NO_MATCH;
     },
@@ -220,6 +192,7 @@ export function matchAll(
       return areClose(meter, children, proximity) ? sum : NO_MATCH;
     },
     findPositions: () => mergePositions(meter, children),
+    listMatchedParts: () => children,
   };
 }
 
@@ -239,8 +212,9 @@ function areClose(
   return isOrdered ? occurInOrder(lists, { slop, stepMin: 0 }) : occurWithin(lists, slop);
 }
 
-export function matchAny(meter: WorkMeter, children: readonly Matcher[]): Matcher {
+export function matchAny({ meter, scorer }: MatchContext, children: readonly Matcher[]): Matcher {
   const scores = new Float64Array(children.length);
+  const listMatchedParts = () => children.filter((_, at) => scores[at] !== NO_MATCH);
   return {
     *propose(countMax) {
       const lists: Postings[] = [];
@@ -259,16 +233,29 @@ export function matchAny(meter: WorkMeter, children: readonly Matcher[]): Matche
       for (let at = 0; at < children.length; at++) {
         const score = (children[at] as Matcher).score(document);
         scores[at] = score;
-        if (score !== NO_MATCH) sum = Math.max(sum, 0) + score;
+        if (score !== NO_MATCH) sum = scorer.combine(Math.max(sum, 0), score);
       }
       return sum;
     },
-    findPositions: () =>
-      mergePositions(
-        meter,
-        children.filter((_, at) => scores[at] !== NO_MATCH),
-      ),
+    findPositions: () => mergePositions(meter, listMatchedParts()),
+    listMatchedParts,
   };
+}
+
+/**
+ * Returns how far the outermost clauses of a query are apart in the document that matched last. As
+ * in Redis, this is the Euclidean norm of the distances between neighboring clauses, rounded down.
+ */
+export function measureSpread(meter: WorkMeter, root: Matcher): number {
+  const parts = root.listMatchedParts?.() ?? [];
+  if (parts.length <= 1) return 1;
+  const lists = parts.map((each) => each.findPositions()).filter((list) => list.length > 0);
+  let sum = 0;
+  for (let at = 1; at < lists.length; at++) {
+    meter.charge(lists[at]!.length * COSTS.clause);
+    sum += findLeastDistance(lists[at - 1]!, lists[at]!) ** 2;
+  }
+  return sum === 0 ? parts.length - 1 : Math.floor(Math.sqrt(sum));
 }
 
 export function applyWeight(child: Matcher, weight: number): Matcher {

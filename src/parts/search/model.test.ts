@@ -69,10 +69,26 @@ function measure(from: readonly number[], to: readonly number[]): number {
   return (from[0]! - to[0]!) ** 2 + (from[1]! - to[1]!) ** 2;
 }
 
+/** Computes the Levenshtein distance with the table of Wagner and Fischer. */
+function countEdits(from: string, to: string): number {
+  let row = Array.from({ length: to.length + 1 }, (_, at) => at);
+  for (const letter of from) {
+    const next = [row[0]! + 1];
+    for (const [at, other] of [...to].entries()) {
+      next.push(Math.min(next[at]! + 1, row[at + 1]! + 1, row[at]! + Number(letter !== other)));
+    }
+    row = next;
+  }
+  return row.at(-1)!;
+}
+
 /** Moves a coordinate to the center of its cell, as Redis does. */
 function snap(degrees: number, limit: number): number {
   const width = (2 * limit) / 2 ** 26;
-  return Math.min(limit, (Math.floor(((degrees + limit) / (2 * limit)) * 2 ** 26) + 0.5) * width - limit);
+  return Math.min(
+    limit,
+    (Math.floor(((degrees + limit) / (2 * limit)) * 2 ** 26) + 0.5) * width - limit,
+  );
 }
 
 /** Measures the angle between two vectors in space, whereas the index uses the haversine. */
@@ -109,6 +125,13 @@ const leaf: fc.Arbitrary<Filter> = fc.oneof(
     matches: ({ words }: Item) =>
       words.some((each) => new RegExp(`^${pattern.replaceAll('*', '.*')}$`).test(each)),
   })),
+  fc
+    .tuple(fc.stringMatching(/^[acklstw]{2,6}$/), fc.constantFrom('%', '%%', '%%%'))
+    .map(([sought, signs]) => ({
+      text: `${signs}${sought}${signs}`,
+      matches: ({ words }: Item) =>
+        words.some((each) => each !== STOP_WORD && countEdits(each, sought) <= signs.length),
+    })),
   fc.array(tag, { minLength: 1, maxLength: 3 }).map((sought) => ({
     text: `@tags:{${sought.map((each) => each.replace('-', '\\-')).join('|')}}`,
     matches: ({ tags }: Item) =>

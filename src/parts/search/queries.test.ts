@@ -68,6 +68,11 @@ test('words, phrases and patterns find text', () => {
       'l*': '',
       '*ike': 'b',
       '*am*': 'c',
+      '%lamb%': 'c',
+      '%lmap%': '',
+      '%%lmap%% | %bikes%': 'b c',
+      '@title:%%%runxyzg%%%': 'a',
+      '%creme%': 'b',
       'light -shoes': 'c',
       'light ~shoes': 'a c',
       '(road light) => {$slop: 2}': 'a',
@@ -82,6 +87,34 @@ test('words, phrases and patterns find text', () => {
   equal(shop.find('long light', 'SLOP 0 INORDER'), 'c');
   equal(shop.find('the long', 'NOSTOPWORDS'), '');
   equal(shop.find('$word', 'PARAMS 2 word Lamp', DIALECT_2), 'c');
+});
+
+test('case, characters and escapes are those of the text', () => {
+  const offers = new SearchFixture('SCHEMA title TEXT code TAG', {
+    a: toHash({ title: 'ΠΡΟΣΦΟΡΑ οδός', code: 'ΚΟΣΜΗΜΑ,ab-12' }),
+    b: toHash({ title: 'café e\\-mail 東京都', code: 'C:\\dir,é' }),
+  });
+  expectMatches(offers, `${DIALECT_2} PARAMS 6 code ab\\-12 path C:\\dir word e\\-mail`, {
+    'ΠΡΟΣ* προσ* *ΟΣΦ* ΟΔΌΣ @code:{ΚΟΣ*}': 'a',
+    "w'caf?' w'?af*' w'??都' w'東?都'": 'b',
+    "w'caf??' | w'京?都'": '',
+    "@code:{w'??'}": 'b',
+    '@code:{$code} @code:{$code*}': 'a',
+    '@code:{$path} @code:{"C:\\dir"} $word': 'b',
+  });
+});
+
+test('SORTABLE ignores case, except in JSON and in case-sensitive tags', () => {
+  const cases = [
+    ['SCHEMA name TEXT SORTABLE', toHash, 'apple Banana'],
+    ['SCHEMA name TAG SORTABLE CASESENSITIVE', toHash, 'Banana apple'],
+    ['ON JSON SCHEMA $.name AS name TEXT SORTABLE', toJson, 'Banana apple'],
+  ] as const;
+  for (const [definition, toSource, order] of cases) {
+    const fruits = new SearchFixture(definition);
+    for (const name of ['apple', 'Banana']) fruits.put(name, toSource({ name }));
+    equal(fruits.list('*', 'SORTBY name'), order, definition);
+  }
 });
 
 test('the dialects bind operators as those of Redis do', () => {
@@ -217,6 +250,47 @@ test('text is ranked by BM25, with the weights of fields, clauses and documents'
     .listRows()
     .map(({ score }) => score.toFixed(9));
   deepEqual(scores, [expected.toFixed(9), (expected / 2).toFixed(9)]);
+});
+
+test('each scorer has the formula of Redis', () => {
+  const texts = new SearchFixture(
+    'SCORE_FIELD boost SCHEMA title TEXT WEIGHT 2 text TEXT n NUMERIC',
+    {
+      a: toHash({ title: 'cat', text: 'cat owl owl dog', n: 1, boost: 0.5 }),
+      b: toHash({ text: 'dog' }),
+      c: toHash({ text: 'bird dog' }),
+    },
+  );
+  // In `a`, "cat" has the frequency 3 and the rarity 2, and "dog" has 1 and 1. They are three
+  // positions apart. Its length is 6, and the average length is 3.
+  const standard = Math.log(1 + 2.5 / 1.5) * ((3 * 2.2) / (3 + 1.2 * (0.25 + 0.75 * 2)));
+  const cases = [
+    ['BM25STD', 'cat @n:[1 1]', 0.5 * standard],
+    ['BM25STD.TANH', 'cat', Math.tanh((0.5 * standard) / 4)],
+    ['BM25STD.TANH BM25STD_TANH_FACTOR 9', 'cat', Math.tanh((0.5 * standard) / 9)],
+    ['BM25', 'cat dog', (0.5 * ((2 * 3) / (3 + 1.2 * 2) + 1 / (1 + 1.2 * 2))) / 3],
+    ['TFIDF', 'cat dog', (0.5 * (2 * 3 + 1)) / 3 / 3],
+    ['TFIDF', 'cat @n:[1 1]', (0.5 * (2 * 3 + 1)) / 3],
+    ['TFIDF.DOCNORM', 'cat | dog | bird', (0.5 * (2 * 3 + 1)) / 6 / 3],
+    ['DISMAX', '(cat | dog) owl', 3 + 2],
+    ['DOCSCORE', 'cat dog', 0.5],
+  ] as const;
+  for (const [scorer, query, expected] of cases) {
+    const [row] = texts.search(query, DIALECT_2, 'INKEYS 1 a WITHSCORES SCORER', scorer).listRows();
+    equal(row?.score.toFixed(9), expected.toFixed(9), `${scorer} ${query}`);
+  }
+});
+
+test('no scorer reveals forbidden keys', () => {
+  for (const scorer of ['BM25STD.TANH', 'BM25', 'TFIDF', 'TFIDF.DOCNORM']) {
+    const shop = createShop();
+    shop.options = { nowMs: 0, mayRead: (key) => key === 'a' };
+    const findScore = () =>
+      shop.search('long road', 'WITHSCORES SCORER', scorer).listRows()[0]!.score;
+    const before = findScore();
+    for (const key of 'uvwxyz') shop.put(key, toHash({ body: 'road road road' }));
+    equal(findScore(), before, scorer);
+  }
 });
 
 test('results are sorted, paged and shaped', () => {

@@ -4,8 +4,8 @@
 //   union   = sequence {"|" sequence}
 //   sequence = factor {factor}
 //   factor  = ("-" | "~") factor | primary {"=>" attributes}
-//   primary = "(" union ")" | "*" | term | "ismissing(" @field ")" | @field comparison number
-//           | @field {"|" name} ":" (tags | range | circle | factor)
+//   primary = "(" union ")" | "*" | term | "%" term "%" | "ismissing(" @field ")"
+//           | @field comparison number | @field {"|" name} ":" (tags | range | circle | factor)
 //
 // Dialect 1 binds differently: `|` is tighter than a sequence, adjacent words form one primary,
 // and `-` and `~` extend over the factors that follow. It also matches nothing for a field that is
@@ -19,6 +19,7 @@ import type { Clause, FieldSet, NearestNeighbors, Proximity, Query } from './que
 import { QueryLexer, type QueryToken } from './query-lexer.ts';
 import { isPattern, isTerm, requireIndexedEmpty, TermParser } from './query-terms.ts';
 import type { Field, FieldKind, VectorField } from './schema-field.ts';
+import type { Scoring } from './scorers.ts';
 import { normalize, removeEscapes, splitWords } from './words.ts';
 
 /** Enough for a list of 3,000 escaped UUIDs. Parsing does not pause, and takes about 10 ms then. */
@@ -51,6 +52,7 @@ export interface QueryOptions {
   readonly stopWords: ReadonlySet<string>;
   readonly isStemmed: boolean;
   readonly proximity: Proximity;
+  readonly scoring: Scoring;
 }
 
 type Parsed = Clause | undefined;
@@ -95,7 +97,8 @@ class QueryParser {
     const filter = this.#lexer.peek().kind === 'end' ? undefined : this.#parseExpression();
     const nearest = this.#lexer.isAt('=>') ? this.#parseNearest() : undefined;
     this.#lexer.expectKind('end');
-    return { filter: filter ?? (nearest === undefined ? NONE : { kind: 'all' }), nearest };
+    const { scoring } = this.#options;
+    return { filter: filter ?? (nearest === undefined ? NONE : { kind: 'all' }), nearest, scoring };
   }
 
   #parseExpression(): Parsed {
@@ -175,8 +178,8 @@ class QueryParser {
       return clause;
     }
     if (lexer.skip('*')) return { kind: 'all' };
-    if (lexer.isAt('%') && (lexer.isAt('%', 1) || lexer.isAt('%', 2))) {
-      refuseUnsupported('fuzzy matching (%word%)', 'Search for a prefix, as in wor*.');
+    if (lexer.isAt('%')) {
+      return { kind: 'pattern', fields: this.#fields, pattern: this.#terms.parseFuzzy() };
     }
     if (lexer.isAt('{') && this.#tagField !== undefined)
       return this.#terms.parseTags(this.#tagField);
@@ -208,7 +211,7 @@ class QueryParser {
       }
       return words.length === 0 ? undefined : { kind: 'phrase', fields, words };
     }
-    const word = normalize(this.#terms.resolve(token));
+    const word = normalize(this.#terms.resolveTerm(token));
     if (word === '') requireIndexedEmpty(fields);
     return stopWords.has(word) ? undefined : { kind: 'word', fields, word, isStemmed };
   }

@@ -1,5 +1,5 @@
-// Parses the parts of a query that do not nest: words, patterns, tags, ranges, circles, vectors, and
-// the parameters that stand for them.
+// Parses the parts of a query that do not nest: words, patterns, tags, ranges, circles, vectors,
+// and the parameters that stand for them.
 
 import { Glob, INNER_TOKENS_MAX, literalPrefix } from '../../base/glob.ts';
 import { createCircle, findMetersPerUnit } from './locations.ts';
@@ -8,7 +8,13 @@ import type { Bound, Clause, Pattern } from './query.ts';
 import type { QueryLexer, QueryToken } from './query-lexer.ts';
 import type { Field, FieldKind, VectorField } from './schema-field.ts';
 import { countBlobBytes, decodeVector, type Vector } from './vectors.ts';
-import { normalize, removeEscapes, TERM_BYTES_MAX } from './words.ts';
+import {
+  normalize,
+  removeEscapes,
+  removePunctuationEscapes,
+  splitCharacters,
+  TERM_BYTES_MAX,
+} from './words.ts';
 
 /** Each pattern may have to test all words of the index. */
 export const PATTERNS_MAX = 128;
@@ -16,6 +22,10 @@ export const PATTERNS_MAX = 128;
 const SUBSTITUTED_BYTES_MAX = 1024 * 1024;
 /** As in Redis, a shorter prefix, suffix or infix matches nothing. */
 const AFFIX_BYTES_MIN = 2;
+/** The limit of Redis for fuzzy matching. */
+const EDITS_MAX = 3;
+/** The bytes from 0x80 to 0xfe can stand for this many characters. */
+const WILDCARD_CHARACTERS_MAX = 127;
 
 const NO_MIN: Bound = { value: Number.NEGATIVE_INFINITY, isExclusive: false };
 const NO_MAX: Bound = { value: Number.POSITIVE_INFINITY, isExclusive: false };
@@ -51,24 +61,47 @@ export class TermParser {
     return refuse(`ERR the parameters add more than ${SUBSTITUTED_BYTES_MAX} bytes to the query.`);
   }
 
+  /** Like resolve(), for a word or a tag. As in Redis, its parameter or quoted text has escapes. */
+  resolveTerm(token: QueryToken): string {
+    if (token.kind === 'quoted') return removePunctuationEscapes(token.text);
+    const text = this.resolve(token);
+    return token.kind === 'parameter' ? removePunctuationEscapes(text) : text;
+  }
+
   #getParameter(name: string): Buffer {
     return this.#parameters.get(name) ?? refuse(`No such parameter \`${abbreviate(name)}\``);
   }
 
-  toPattern(token: QueryToken, isCaseSensitive = false): Pattern {
-    if (++this.#patternCount > PATTERNS_MAX) {
-      refuse(
-        `ERR the query has more than ${PATTERNS_MAX} patterns. Split it into several queries.`,
-      );
-    }
+  #countPattern(): void {
+    if (++this.#patternCount <= PATTERNS_MAX) return;
+    refuse(`ERR the query has more than ${PATTERNS_MAX} patterns. Split it into several queries.`);
+  }
+
+  /** Parses `%word%`. Each further pair of percent signs allows another edit. */
+  parseFuzzy(): Pattern {
+    const lexer = this.#lexer;
+    this.#countPattern();
+    let edits = 0;
+    while (edits < EDITS_MAX && lexer.skip('%')) edits += 1;
+    const token = lexer.next();
+    if (isPattern(token)) lexer.refuseAt(token);
+    const word = normalize(this.resolveTerm(token));
+    for (let closed = 0; closed < edits; closed++) lexer.expect('%');
+    return compileFuzzy(word, edits);
+  }
+
+  /** Without a field, the pattern is for words. */
+  toPattern(token: QueryToken, tagField?: Field): Pattern {
+    const isCaseSensitive = tagField?.flags.has('CASESENSITIVE');
+    this.#countPattern();
     if (token.kind === 'wildcard') {
       const isParameter = token.text.startsWith('$');
       const text = isParameter
         ? this.resolve({ ...token, kind: 'parameter', text: token.text.slice(1) })
         : token.text;
-      return compileWildcard(normalize(text, isCaseSensitive));
+      return compileWildcard(normalize(text, isCaseSensitive), tagField !== undefined);
     }
-    const affix = normalize(this.resolve(token), isCaseSensitive);
+    const affix = normalize(this.resolveTerm(token), isCaseSensitive);
     if (affix.length < AFFIX_BYTES_MIN) return { prefix: affix, matches: () => false };
     if (!token.hasLeadingStar) return { prefix: affix, matches: () => true };
     if (token.hasTrailingStar) return { prefix: '', matches: (value) => value.includes(affix) };
@@ -83,11 +116,11 @@ export class TermParser {
     lexer.expect('{');
     do {
       const first = lexer.next();
-      if (isPattern(first)) tags.push(this.toPattern(first, isCaseSensitive));
+      if (isPattern(first)) tags.push(this.toPattern(first, field));
       else {
-        let tag = this.resolve(first);
+        let tag = this.resolveTerm(first);
         while (isTerm(lexer.peek()) && !isPattern(lexer.peek())) {
-          tag += ` ${this.resolve(lexer.next())}`;
+          tag += ` ${this.resolveTerm(lexer.next())}`;
         }
         if (tag === '' && field !== undefined) requireIndexedEmpty([field]);
         tags.push(normalize(tag, isCaseSensitive));
@@ -187,16 +220,72 @@ export function requireIndexedEmpty(fields: Iterable<Field>): void {
   refuse('Use `INDEXEMPTY` in field creation in order to index and query for empty strings');
 }
 
-/** In a wildcard, `*` and `?` have the meanings of a glob, but brackets have none. */
-function compileWildcard(text: string): Pattern {
+/**
+ * In a wildcard, `*` and `?` have the meanings of a glob, but brackets have none. As in Redis, `?`
+ * stands for a character of a word, but for a byte of a tag.
+ */
+function compileWildcard(text: string, isTag: boolean): Pattern {
   if (text.length > INNER_TOKENS_MAX) {
     refuse(`ERR a wildcard is limited to ${INNER_TOKENS_MAX} bytes. Shorten it.`);
   }
   const escaped = text.replace(/\\.|\[/gs, (match) => (match === '[' ? '\\[' : match));
-  const bytes = Buffer.from(escaped, 'latin1');
-  const glob = new Glob(bytes);
+  const encode = isTag || !text.includes('?') ? toBytes : createCharacterEncoder(text);
+  const glob = new Glob(encode(escaped));
   return {
-    prefix: literalPrefix(bytes).toString('latin1'),
-    matches: (value) => glob.matches(Buffer.from(value, 'latin1')),
+    prefix: literalPrefix(toBytes(escaped)).toString('latin1'),
+    matches: (value) => glob.matches(encode(value)),
   };
+}
+
+function toBytes(text: string): Buffer {
+  return Buffer.from(text, 'latin1');
+}
+
+/**
+ * Returns an encoding with one byte for each character, which a glob can match. The characters of
+ * the wildcard have bytes of their own, and all others beyond ASCII share one byte.
+ */
+function createCharacterEncoder(wildcard: string): (text: string) => Buffer {
+  const codes = new Map<string, number>();
+  for (const character of Array.from(splitCharacters(wildcard))) {
+    if (character < '\x80' || codes.has(character)) continue;
+    if (codes.size === WILDCARD_CHARACTERS_MAX) {
+      refuse(
+        `ERR a wildcard with ? is limited to ${WILDCARD_CHARACTERS_MAX} different characters ` +
+          'beyond ASCII. Shorten it.',
+      );
+    }
+    codes.set(character, 0x80 + codes.size);
+  }
+  const toCode = (character: string) =>
+    character < '\x80' ? character.charCodeAt(0) : (codes.get(character) ?? 0xff);
+  return (text) => {
+    const characters = splitCharacters(text);
+    return characters === text ? toBytes(text) : Buffer.from(Array.from(characters, toCode));
+  };
+}
+
+/** Matches the words within a Levenshtein distance. It tries at most 27 sequences of edits. */
+function compileFuzzy(word: string, editsMax: number): Pattern {
+  const sought = splitCharacters(word);
+  const matches = (value: string) => {
+    const found = splitCharacters(value);
+    const isRestNear = (soughtFrom: number, foundFrom: number, edits: number): boolean => {
+      const soughtLength = sought.length - soughtFrom;
+      const foundLength = found.length - foundFrom;
+      if (Math.abs(soughtLength - foundLength) > edits) return false;
+      const shorter = Math.min(soughtLength, foundLength);
+      let same = 0;
+      while (same < shorter && sought[soughtFrom + same] === found[foundFrom + same]) same += 1;
+      if (same === shorter) return true;
+      return (
+        edits > 0 &&
+        (isRestNear(soughtFrom + same + 1, foundFrom + same + 1, edits - 1) ||
+          isRestNear(soughtFrom + same + 1, foundFrom + same, edits - 1) ||
+          isRestNear(soughtFrom + same, foundFrom + same + 1, edits - 1))
+      );
+    };
+    return isRestNear(0, 0, editsMax);
+  };
+  return { prefix: '', matches };
 }

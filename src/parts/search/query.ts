@@ -3,6 +3,7 @@
 
 import type { Circle } from './locations.ts';
 import type { Field, VectorField } from './schema-field.ts';
+import type { Scoring } from './scorers.ts';
 import type { Vector } from './vectors.ts';
 
 /** A word or a tag with wildcards. */
@@ -62,6 +63,7 @@ export type FieldSet = ReadonlySet<Field>;
 export interface Query {
   readonly filter: Clause;
   readonly nearest: NearestNeighbors | undefined;
+  readonly scoring: Scoring;
 }
 
 export const ANY_PROXIMITY: Proximity = { slop: Number.POSITIVE_INFINITY, isOrdered: false };

@@ -2,12 +2,17 @@
 // Loading builds the dictionaries and postings again, but parses and splits nothing.
 //
 //   chunk     format u8 │ document …
-//   document  key │ expiry value │ score value │ digest u32 │ field …
+//   document  key │ expiry value │ score value │ digest u32 │ inexact │ field …
+//   inexact   count │ ordinal …
 //   field     token count + 1, or 0 if it is missing │ token value … │ sort value │ vector bytes
 //   value     0: none │ 1, f64: a new number │ 2, bytes: a new string │ 3 + n: the n-th new value
 //
 // Counts, lengths and the codes of values are varints. A vector is the bytes of its typed array.
+//
+// Format 1 has no inexact fields, and its words, sort values and paths followed other rules. It is
+// read only where the rules give the same result.
 
+import { toByteString } from '../../base/byte-text.ts';
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { Analysis, Token, Value } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
@@ -16,7 +21,8 @@ import type { Field } from './schema-field.ts';
 import { allocateVector, type Vector } from './vectors.ts';
 
 /** A change of the rules for words must change it too, so that indexes are built again. */
-const FORMAT = 1;
+const FORMAT = 2;
+const FINAL_SIGMA = toByteString('ς');
 /** Encoding a chunk of this size takes a few milliseconds. */
 const CHUNK_BYTES = 128 * 1024;
 const CODES = { none: 0, number: 1, string: 2, firstKnown: 3 } as const;
@@ -61,6 +67,8 @@ class ChunkWriter {
     this.#writeValue(document.expiresAtMs);
     this.#writeValue(document.score);
     writer.u32(document.digest >>> 0);
+    writer.varint(document.inexactFields.length);
+    for (const ordinal of document.inexactFields) writer.varint(ordinal);
     for (const { ordinal } of store.definition.fields) {
       const tokens = store.getTokens(document, ordinal);
       writer.varint(tokens === undefined ? 0 : tokens.length + 1);
@@ -94,13 +102,17 @@ class ChunkWriter {
 export function* decodeChunk(definition: IndexDefinition, chunk: Buffer): Generator<SavedDocument> {
   const reader = new ByteReader(chunk);
   const format = reader.u8();
-  if (format !== FORMAT) throw badBytes(`a saved index has the unknown format ${format}`);
+  if (format !== FORMAT && format !== 1) {
+    throw badBytes(`a saved index has the unknown format ${format}`);
+  }
+  const jsonFields = definition.keyType === 'json' ? [...definition.fields.keys()] : [];
   const known: Value[] = [];
   while (reader.left > 0) {
     const key = reader.bytes().toString('latin1');
     const expiresAtMs = requireNumber(readValue(reader, known));
     const score = requireNumber(readValue(reader, known));
     const digest = reader.u32() | 0;
+    const inexactFields = format === 1 ? jsonFields : readOrdinals(reader);
     const tokens: (Token[] | undefined)[] = [];
     const sortValues: Value[] = [];
     const vectors: Vector[] = [];
@@ -111,8 +123,30 @@ export function* decodeChunk(definition: IndexDefinition, chunk: Buffer): Genera
       const bytes = reader.bytes();
       if (bytes.length > 0) vectors[field.ordinal] = restoreVector(field, bytes);
     }
-    yield { key, expiresAtMs, analysis: { tokens, sortValues, vectors, score, digest } };
+    const contents = { tokens, sortValues, vectors, fingerprints: [], inexactFields };
+    yield { key, expiresAtMs, analysis: { ...contents, score, digest } };
   }
+  if (format === 1 && isOutdated(definition, known)) {
+    throw badBytes('a saved index of format 1 has values that are indexed differently today');
+  }
+}
+
+/**
+ * Format 1 kept the final sigma, sorted more fields in lower case, and lacked the matches of some
+ * regular expressions in the filters of paths.
+ */
+function isOutdated(definition: IndexDefinition, values: readonly Value[]): boolean {
+  return (
+    values.some((value) => typeof value === 'string' && value.includes(FINAL_SIGMA)) ||
+    definition.fields.some(({ kind, flags }) => kind !== 'NUMERIC' && flags.has('UNF')) ||
+    definition.locations.some(({ path, identifier }) => path && identifier.includes('?'))
+  );
+}
+
+function readOrdinals(reader: ByteReader): number[] {
+  const ordinals: number[] = [];
+  for (let count = reader.varint(); count > 0; count--) ordinals.push(reader.varint());
+  return ordinals;
 }
 
 function readValue(reader: ByteReader, known: Value[]): Token {

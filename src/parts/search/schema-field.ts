@@ -113,8 +113,13 @@ export function readField(reader: OptionReader, location: Location, ordinal: num
     else if (kind === 'TEXT' && reader.skip('WEIGHT')) weight = readWeight(reader);
     else if (kind === 'TEXT' && reader.skip('PHONETIC')) refuseUnsupported('PHONETIC matching');
     else if (kind === 'TAG' && reader.skip('SEPARATOR')) separator = readSeparator(reader);
-    else return { ...base, kind, weight, separator };
+    else break;
   }
+  // Redis sorts these values as they are, and reports that with the flag.
+  const isSortedAsItIs =
+    location.path !== undefined || kind === 'NUMERIC' || flags.has('CASESENSITIVE');
+  if (flags.has('SORTABLE') && isSortedAsItIs) flags.add('UNF');
+  return { ...base, kind, weight, separator };
 }
 
 function readWeight(reader: OptionReader): number {

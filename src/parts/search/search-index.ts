@@ -70,8 +70,18 @@ export class SearchIndex {
   /** Adds or replaces a document. If it has the wrong type or a bad value, the key is removed. */
   *put(key: string, source: Source, expiresAtMs = Number.POSITIVE_INFINITY): Steps<void> {
     if (source.type !== this.definition.keyType) return yield* this.delete(key);
-    const analysis = yield* analyze(this.definition, new SourceReader(source));
+    const store = this.#store;
+    const previous = store.current.get(key);
+    const predecessor = previous && {
+      fingerprints: previous.fingerprints,
+      getTokens: (ordinal: number) => store.getTokens(previous, ordinal),
+    };
+    const analysis = yield* analyze(this.definition, new SourceReader(source), predecessor);
     if ('reason' in analysis) return yield* this.reject(key, analysis.reason);
+    if (previous?.expiresAtMs === expiresAtMs && store.isUnchanged(previous, analysis)) {
+      previous.digest = analysis.digest;
+      return;
+    }
     yield* this.#store.add(key, analysis, expiresAtMs);
     yield* this.#store.reclaim();
   }

@@ -21,34 +21,32 @@ import {
 } from './query.ts';
 import { CLAUSES_MAX, parseQuery } from './query-parser.ts';
 import { type Field, type Location, parseFieldPath } from './schema-field.ts';
+import { DEFAULT_SCORING, isScorerName, type Scoring } from './scorers.ts';
 
 /** The limit of Redis 8 for the arguments of LIMIT. */
 export const RESULTS_MAX = 1_000_000;
-/** Parsing does not pause, so the lists of INKEYS, PARAMS and RETURN are limited. */
+/** Parsing does not pause, so the row of the command limits INKEYS, PARAMS and RETURN by this. */
 export const ARGUMENTS_MAX = 16_384;
 /** This limits the paths of RETURN, which are parsed, and then evaluated for each result. */
 const RETURN_BYTES_MAX = 64 * 1024;
 const DIALECT_MAX = 4;
+/** The limit of Redis. */
+const TANH_FACTOR_MAX = 10_000;
 
 const FLAGS = [
   'INORDER',
   'NOCONTENT',
   'NOSTOPWORDS',
   'VERBATIM',
+  'WITHPAYLOADS',
   'WITHSCORES',
   'WITHSORTKEYS',
   // These two choose whether the total may be an estimate. It is always exact.
   'WITHCOUNT',
   'WITHOUTCOUNT',
 ] as const;
-const UNSUPPORTED_OPTIONS = [
-  'EXPANDER',
-  'EXPLAINSCORE',
-  'HIGHLIGHT',
-  'PAYLOAD',
-  'SUMMARIZE',
-  'WITHPAYLOADS',
-];
+const UNSUPPORTED_OPTIONS = ['EXPANDER', 'EXPLAINSCORE', 'HIGHLIGHT', 'SUMMARIZE'];
+const UNSUPPORTED_SCORERS = ['BM25STD.NORM', 'HAMMING'];
 
 /** A value in a result: a distance, by its index in `probes`, or a part of the document. */
 export type Column =
@@ -73,6 +71,8 @@ export interface SearchRequest {
   /** Whether a result has only its key, only the columns, or the columns and the document. */
   readonly content: 'none' | 'columns' | 'document';
   readonly hasScores: boolean;
+  /** Each payload is null, because FT.CREATE refuses PAYLOAD_FIELD. */
+  readonly hasPayloads: boolean;
   readonly hasSortKeys: boolean;
   readonly dialect: number;
   readonly timeoutMs: number | undefined;
@@ -86,6 +86,7 @@ interface Options {
   offset: number;
   limit: number;
   slop: number;
+  scoring: Scoring;
   keys?: string[];
   fieldNames?: string[];
   returned?: Buffer[];
@@ -99,11 +100,6 @@ export function parseSearchRequest(
   definition: IndexDefinition,
   words: readonly Buffer[],
 ): SearchRequest {
-  if (words.length > ARGUMENTS_MAX) {
-    refuse(
-      `ERR FT.SEARCH takes at most ${ARGUMENTS_MAX} arguments. Split it into several queries.`,
-    );
-  }
   const reader = new OptionReader(words);
   const text = reader.readBytes('FT.SEARCH');
   const options = readOptions(definition, reader);
@@ -134,6 +130,7 @@ export function parseSearchRequest(
     columns: returned === undefined ? implied : parseColumns(definition, returned, named),
     content: hasContent ? (returned === undefined ? 'document' : 'columns') : 'none',
     hasScores: flags.has('WITHSCORES'),
+    hasPayloads: flags.has('WITHPAYLOADS'),
     hasSortKeys: flags.has('WITHSORTKEYS'),
     dialect: options.dialect,
     timeoutMs: options.timeoutMs,
@@ -154,6 +151,7 @@ function buildQuery(definition: IndexDefinition, text: Buffer, options: Options)
     stopWords: flags.has('NOSTOPWORDS') ? new Set() : definition.stopWords,
     isStemmed: !flags.has('VERBATIM'),
     proximity: { slop: options.slop, isOrdered: flags.has('INORDER') },
+    scoring: options.scoring,
   });
   if (filters.length === 0) return query;
   const children = [query.filter, ...filters];
@@ -169,6 +167,7 @@ function readOptions(definition: IndexDefinition, reader: OptionReader): Options
     offset: 0,
     limit: 10,
     slop: ANY_PROXIMITY.slop,
+    scoring: DEFAULT_SCORING,
   };
   while (!reader.isAtEnd) {
     const option = reader.peekKeyword();
@@ -183,8 +182,11 @@ function readOptions(definition: IndexDefinition, reader: OptionReader): Options
     else if (option === 'TIMEOUT') options.timeoutMs = reader.readCount(option);
     else if (option === 'DIALECT') options.dialect = readDialect(reader);
     else if (option === 'LANGUAGE') readLanguage(reader);
-    else if (option === 'SCORER') requireValue(reader, option, ['BM25STD', 'BM25']);
-    else if (option === 'FORMAT') requireValue(reader, option, ['STRING']);
+    else if (option === 'SCORER') readScorer(reader, options);
+    else if (option === 'BM25STD_TANH_FACTOR') readTanhFactor(reader, options);
+    // Only the scorer HAMMING would use the payload of a query.
+    else if (option === 'PAYLOAD') reader.readBytes(option);
+    else if (option === 'FORMAT') readFormat(reader);
     else if (option === 'SLOP') {
       options.slop = reader.skip('-1') ? ANY_PROXIMITY.slop : reader.readCount(option);
     } else if (option === 'FILTER' || option === 'GEOFILTER') {
@@ -227,9 +229,24 @@ function readDialect(reader: OptionReader): number {
   return refuse(`DIALECT requires a non negative integer >=1 and <= ${DIALECT_MAX}`);
 }
 
-function requireValue(reader: OptionReader, option: string, supported: readonly string[]): void {
-  const value = reader.readKeyword(option);
-  if (!supported.includes(value)) refuseUnsupported(`${option} ${value}`, `Use ${supported[0]}.`);
+function readScorer(reader: OptionReader, options: Options): void {
+  const name = reader.readKeyword('SCORER');
+  if (UNSUPPORTED_SCORERS.includes(name)) refuseUnsupported(`SCORER ${name}`, 'Use BM25STD.');
+  if (!isScorerName(name)) refuse(`No such scorer ${name}`);
+  options.scoring = { ...options.scoring, name };
+}
+
+function readTanhFactor(reader: OptionReader, options: Options): void {
+  const tanhFactor = reader.readCount('BM25STD_TANH_FACTOR');
+  if (tanhFactor < 1 || tanhFactor > TANH_FACTOR_MAX) {
+    refuse(`BM25STD_TANH_FACTOR must be between 1 and ${TANH_FACTOR_MAX} inclusive`);
+  }
+  options.scoring = { ...options.scoring, tanhFactor };
+}
+
+function readFormat(reader: OptionReader): void {
+  const format = reader.readKeyword('FORMAT');
+  if (format !== 'STRING') refuseUnsupported(`FORMAT ${format}`, 'Use STRING.');
 }
 
 /** Reads `field min max`. */

@@ -20,6 +20,7 @@ export const TERM_BYTES_MAX = 4_096;
 const STEMMED_BYTES_MAX = 64;
 const BACKSLASH = 0x5c;
 const NOT_ASCII = /[\x80-\xff]/;
+const CHARACTER = /[\xc2-\xf4][\x80-\xbf]{1,3}|./gs;
 
 const WORD_BYTES = Uint8Array.from({ length: 256 }, (_, byte) =>
   Number(/[\w\x80-\xff]/.test(String.fromCharCode(byte))),
@@ -41,11 +42,25 @@ export function removeEscapes(text: string): string {
   return text.includes('\\') ? text.replace(/\\(.)/gs, '$1') : text;
 }
 
-/** Converts UTF-8 to lower case. In other encodings, it converts only A to Z. */
+/** Removes only the backslashes before punctuation and spaces, so that `C:\dir` stays as it is. */
+export function removePunctuationEscapes(text: string): string {
+  return text.replace(/\\([\t-\r -/:-@[-`{-~])/g, '$1');
+}
+
+/**
+ * Converts UTF-8 to lower case. In other encodings, it converts only A to Z. The Greek final sigma
+ * becomes an ordinary sigma, because the end of a prefix need not be the end of a word.
+ */
 export function foldCase(text: string): string {
   if (!NOT_ASCII.test(text)) return text.toLowerCase();
   const decoded = Buffer.from(text, 'latin1').toString();
-  return decoded.includes('\ufffd') ? asciiLowerCase(text) : toByteString(decoded.toLowerCase());
+  if (decoded.includes('\ufffd')) return asciiLowerCase(text);
+  return toByteString(decoded.toLowerCase().replaceAll('ς', 'σ'));
+}
+
+/** Returns the characters of UTF-8. In other encodings, most bytes are characters. */
+export function splitCharacters(text: string): ArrayLike<string> {
+  return NOT_ASCII.test(text) ? (text.match(CHARACTER) as string[]) : text;
 }
 
 /** Returns the indexed form of a word or a tag. */

@@ -282,7 +282,8 @@ class RegexParser {
 function checkDepth(depth: number): void {
   if (depth <= GROUP_DEPTH_MAX) return;
   throw new JsonError(
-    `ERR a regular expression has more than ${GROUP_DEPTH_MAX} nested groups, classes or repetitions`,
+    `ERR a regular expression has more than ${GROUP_DEPTH_MAX} nested groups, ` +
+      'classes or repetitions',
   );
 }
 

@@ -106,6 +106,7 @@ export function* searchReply(page: ResultPage, { protocol, isHttp }: Recipient):
 function describeRow(request: SearchRequest, row: Row): Entry[] {
   const entries: Entry[] = [['id', toBytes(row.key)]];
   if (request.hasScores) entries.push(['score', toDouble(row.score)]);
+  if (request.hasPayloads) entries.push(['payload', null]);
   if (request.hasSortKeys) entries.push(['sortkey', formatSortKey(row)]);
   if (request.content !== 'none') {
     entries.push([

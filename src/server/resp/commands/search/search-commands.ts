@@ -7,6 +7,7 @@ import { databaseAt } from '../../../../dynamo/protocol/keyspace.ts';
 import { parseDefinition, parseRecordedDefinition } from '../../../../parts/search/definition.ts';
 import { abbreviate, SearchError } from '../../../../parts/search/option-reader.ts';
 import type { SearchIndex } from '../../../../parts/search/search-index.ts';
+import { ARGUMENTS_MAX } from '../../../../parts/search/search-request.ts';
 import { withCommand } from '../../../../redis/commands/call.ts';
 import { deleteKeys } from '../../../../redis/commands/keys/keys.ts';
 import {
@@ -95,7 +96,7 @@ const ROWS: readonly SearchRow[] = [
     name: 'ft.search',
     arity: -3,
     flags: 'readonly',
-    traits: { ...INDEX_USE, carriesData: true },
+    traits: { ...INDEX_USE, carriesData: true, argumentsMax: ARGUMENTS_MAX },
     categories: '@read @slow @search',
     syntax: 'index query [NOCONTENT] [RETURN count field ...] [SORTBY field] [LIMIT offset count]',
     summary: 'Finds documents. The query sees every write that was acknowledged before it.',
