@@ -305,8 +305,6 @@ test('results are sorted, paged and shaped', () => {
   ]);
   deepEqual(shop.read('box'), [{ title: 'Empty box' }]);
   deepEqual(shop.read('box', 'NOCONTENT RETURN 1 title'), [{}]);
-  shop.options = { nowMs: 0, replyBytesMax: 1_000 };
-  throws(() => shop.search('*'), /more than 1000 bytes.*LIMIT/);
 });
 
 test('KNN and VECTOR_RANGE find the nearest vectors among the matches', () => {
@@ -442,7 +440,7 @@ test('a document that has changed since it was indexed is tested again', () => {
   equal(shop.list('@price:[0 inf]', 'SORTBY price'), 'b a');
   const nearest = shop.read(
     '*=>[KNN 2 @at $v AS far]',
-    'RETURN 1 far PARAMS 2 v',
+    'RETURN 2 far unindexed PARAMS 2 v',
     toBlob(0, 0),
     DIALECT_2,
   );

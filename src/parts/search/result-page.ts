@@ -1,6 +1,7 @@
-// The results of one FT.SEARCH. The index knows only their keys, so the caller reads the documents
-// and hands them in. A document may have changed since it was indexed. It is then tested again, in
-// an index of its own, and the next hit takes its place if it fails.
+// The results of one FT.SEARCH. The index knows only their keys, scores and distances. If they show
+// more, the caller reads the documents and hands them in. A document may have changed since it was
+// indexed. It is then tested again, in an index of its own, and the next hit takes its place if it
+// fails.
 
 import { assert } from '../../base/assert.ts';
 import type { Steps } from '../datatypes/steps.ts';
@@ -9,13 +10,12 @@ import { BinaryHeap } from './binary-heap.ts';
 import type { IndexDefinition } from './definition.ts';
 import { DocumentStore } from './document-store.ts';
 import { chooseOrder, compareDistances, findHits, type Hit, type Visibility } from './hits.ts';
-import { refuse } from './option-reader.ts';
-import { listValues, type NamedValue } from './result-values.ts';
+import { listDistances, listValues, type NamedValue } from './result-values.ts';
 import type { SearchRequest } from './search-request.ts';
 import { computeDigest, type Source, SourceReader } from './source.ts';
 
-/** A page is held in memory until it is complete. */
-export const REPLY_BYTES_MAX = 256 * 1024 * 1024;
+/** The object of a hit, with its numbers and its place in a heap. Its key belongs to the index. */
+const HIT_BYTES = 100;
 /** The objects that hold one value of a result. */
 const VALUE_OVERHEAD_BYTES = 200;
 /** If more documents than this change while a page is read, the page is not full. */
@@ -23,8 +23,14 @@ const SPARE_HITS = 256;
 /** Taking a hit from a heap costs about a microsecond. */
 const STEP_HITS = 256;
 
+/** Counts the memory that a query holds. */
+export interface MemoryMeter {
+  /** Throws a SearchError if the query holds too much. A negative number releases bytes. */
+  add(bytes: number): void;
+}
+
 export interface SearchOptions extends Visibility {
-  readonly replyBytesMax?: number;
+  readonly memory?: MemoryMeter | undefined;
 }
 
 export interface Row extends Hit {
@@ -34,7 +40,7 @@ export interface Row extends Hit {
 export class ResultPage {
   readonly request: SearchRequest;
   readonly #definition: IndexDefinition;
-  readonly #replyBytesMax: number;
+  readonly #memory: MemoryMeter | undefined;
   /** The hits whose documents have not been asked for. */
   readonly #hits: BinaryHeap<Hit>;
   /** The hits that replace failed hits, from the worst to the best. */
@@ -42,12 +48,11 @@ export class ResultPage {
   readonly #awaited = new Map<string, Hit>();
   readonly #rows: Row[] = [];
   #total = 0;
-  #replyBytes = 0;
 
-  private constructor(definition: IndexDefinition, request: SearchRequest, replyBytesMax: number) {
+  private constructor(definition: IndexDefinition, request: SearchRequest, memory?: MemoryMeter) {
     this.request = request;
     this.#definition = definition;
-    this.#replyBytesMax = replyBytesMax;
+    this.#memory = memory;
     this.#hits = new BinaryHeap(chooseOrder(request));
   }
 
@@ -56,11 +61,7 @@ export class ResultPage {
     request: SearchRequest,
     options: SearchOptions,
   ): Steps<ResultPage> {
-    const page = new ResultPage(
-      store.definition,
-      request,
-      options.replyBytesMax ?? REPLY_BYTES_MAX,
-    );
+    const page = new ResultPage(store.definition, request, options.memory);
     const { nearest } = request.query;
     const order = nearest === undefined ? chooseOrder(request) : compareDistances;
     const needed = nearest?.count ?? request.offset + request.limit;
@@ -71,7 +72,7 @@ export class ResultPage {
       if (worstFirst.size === needed + SPARE_HITS) {
         if (order(hit, worstFirst.first as Hit) > 0) return;
         worstFirst.takeFirst();
-      }
+      } else options.memory?.add(HIT_BYTES);
       worstFirst.add(hit);
     };
     yield* findHits(store, request, { ...options, collect });
@@ -85,6 +86,7 @@ export class ResultPage {
     }
     for (let skipped = 1; skipped <= request.offset && page.#hits.size > 0; skipped++) {
       page.#hits.takeFirst();
+      options.memory?.add(-HIT_BYTES);
       if (skipped % STEP_HITS === 0) yield;
     }
     return page;
@@ -93,6 +95,13 @@ export class ResultPage {
   /** The number of all matches, also outside the page. */
   get total(): number {
     return this.#total;
+  }
+
+  /** Whether the results show a part of their documents. Otherwise, see acceptAsIndexed(). */
+  get needsDocuments(): boolean {
+    const { columns, content } = this.request;
+    if (content !== 'columns') return content === 'document';
+    return columns.some(({ kind }) => kind !== 'distance');
   }
 
   /** Returns the results in their order, once the page is complete. */
@@ -107,6 +116,7 @@ export class ResultPage {
     while (keys.length < countMax && this.#rows.length + this.#awaited.size < this.request.limit) {
       const hit = this.#hits.takeFirst();
       if (hit === undefined) break;
+      this.#memory?.add(-HIT_BYTES);
       this.#awaited.set(hit.key, hit);
       keys.push(hit.key);
     }
@@ -122,11 +132,36 @@ export class ResultPage {
     if (reader === undefined || hit === undefined) {
       this.#admitSpare();
     } else {
-      const checkBytes = (bytes: number) => this.#checkRoomFor(bytes);
-      const values = yield* listValues(this.request, hit, { reader, checkBytes });
-      this.#addRow({ ...hit, values });
+      this.#addRow({ ...hit, values: yield* this.#readValues(hit, reader) });
     }
     this.#awaited.delete(key);
+  }
+
+  /**
+   * Takes wanted keys without their documents. The index has every write that preceded the query,
+   * so each key has matched at some moment since the query has arrived.
+   */
+  *acceptAsIndexed(keys: readonly string[]): Steps<void> {
+    for (const key of keys) {
+      const hit = this.#awaited.get(key);
+      assert(hit !== undefined && !this.needsDocuments, 'the index has all that the result shows');
+      this.#addRow({ ...hit, values: listDistances(this.request, hit) });
+      this.#awaited.delete(key);
+    }
+    yield;
+  }
+
+  *#readValues(hit: Hit, reader: SourceReader): Steps<NamedValue[]> {
+    let countedBytes = 0;
+    const checkBytes = (bytes: number) => {
+      this.#memory?.add(bytes - countedBytes);
+      countedBytes = bytes;
+    };
+    const values = yield* listValues(this.request, hit, { reader, checkBytes });
+    checkBytes(0);
+    if (this.request.content === 'document' || reader.source.type === 'json') return values;
+    // A field refers to the memory of its whole hash, which the result would keep without counting.
+    return values.map(([name, value]) => [name, Buffer.from(value)]);
   }
 
   /** Replaces a hit that has failed. KNN keeps its total, because the next hit is not counted. */
@@ -149,20 +184,11 @@ export class ResultPage {
   }
 
   #addRow(row: Row): void {
-    this.#replyBytes += row.key.length + VALUE_OVERHEAD_BYTES;
+    let bytes = row.key.length + VALUE_OVERHEAD_BYTES;
     for (const [name, value] of row.values) {
-      this.#replyBytes += name.length + value.length + VALUE_OVERHEAD_BYTES;
+      bytes += name.length + value.length + VALUE_OVERHEAD_BYTES;
     }
-    this.#checkRoomFor(0);
+    this.#memory?.add(bytes);
     this.#rows.push(row);
-  }
-
-  #checkRoomFor(bytes: number): void {
-    if (this.#replyBytes + bytes > this.#replyBytesMax) {
-      refuse(
-        `ERR the results take more than ${this.#replyBytesMax} bytes. ` +
-          'Read them in pages with LIMIT, or choose fields with RETURN.',
-      );
-    }
   }
 }

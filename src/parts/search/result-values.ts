@@ -58,6 +58,15 @@ export function* listValues(
   return [...values];
 }
 
+/** Returns the values of a result that shows no part of its document. */
+export function listDistances({ columns, content }: SearchRequest, hit: Hit): NamedValue[] {
+  if (content === 'none') return [];
+  return columns.flatMap((column): NamedValue[] => {
+    const value = column.kind === 'distance' && formatDistance(hit.distances[column.probe]);
+    return value ? [[column.name, value]] : [];
+  });
+}
+
 function formatDistance(distance: number | undefined): Buffer | undefined {
   if (distance === undefined) return undefined;
   return Buffer.from(formatNumber(Number(distance.toPrecision(DISTANCE_DIGITS))));

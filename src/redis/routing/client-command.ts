@@ -9,6 +9,7 @@ import { Proposal } from '../../log/leader/proposals/proposal.ts';
 import type { ReplyReceiver } from '../commands/command.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
+import type { ResultHolder, ResultReservation } from '../server-state/result-memory.ts';
 import type { PipelineSection } from './pipeline-section.ts';
 
 export const NO_WORDS: readonly Buffer[] = [];
@@ -71,7 +72,7 @@ interface CommandOwner {
   onEffects(command: ClientCommand): void;
 }
 
-export class ClientCommand extends Proposal implements ReplyReceiver {
+export class ClientCommand extends Proposal implements ReplyReceiver, ResultHolder {
   /** The command's row in the command table; undefined if it was rejected with `reply`. */
   readonly spec: ServerCommand | undefined;
   args: readonly Buffer[];
@@ -127,6 +128,8 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
 
   #stage: Stage = 'arrived';
   readonly #owner: CommandOwner;
+  /** The memory of the query results in the reply. */
+  #results: ResultReservation[] | undefined;
 
   constructor(owner: CommandOwner, spec: ServerCommand | undefined, args: readonly Buffer[]) {
     super();
@@ -146,6 +149,17 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
 
   onReply(reply: MaybePromise<Reply>): void {
     this.#owner.onReply(this, reply);
+  }
+
+  holdResult(result: ResultReservation): void {
+    this.#results ??= [];
+    this.#results.push(result);
+  }
+
+  /** Call it when the reply is written or dropped. */
+  releaseResults(): void {
+    if (this.#results === undefined) return;
+    for (const result of this.#results.splice(0)) result.release();
   }
 
   /** Reports that the command has had all its effects, although its reply is not complete yet. */

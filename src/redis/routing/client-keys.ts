@@ -70,6 +70,7 @@ export function clientCall(received: ReceivedCommand, isTracked = false): Client
     store,
     server,
     proposal: record?.isReserved ? record : undefined,
+    resultHolder: record,
   };
 }
 

@@ -276,8 +276,9 @@ class LocalCommands implements LocalRunner {
   }
 
   #callOf({ command, args }: QueuedCommand): ClientCall {
-    const { server, session, store } = this.#call;
-    return clientCall({ command: command as ServerCommand, args, server, session, store });
+    const { resultHolder, server, session, store } = this.#call;
+    const call = clientCall({ command: command as ServerCommand, args, server, session, store });
+    return { ...call, resultHolder };
   }
 
   #run(queued: QueuedCommand): MaybePromise<Reply> {

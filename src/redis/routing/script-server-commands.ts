@@ -65,7 +65,17 @@ function runForScript(
   const command = call.command as ServerCommand;
   const scope = command.traits.publishesTo;
   if (scope === undefined) {
-    return command.run?.({ ...call, command, server, session, store, proposal: undefined }) ?? null;
+    return (
+      command.run?.({
+        ...call,
+        command,
+        server,
+        session,
+        store,
+        proposal: undefined,
+        resultHolder: undefined,
+      }) ?? null
+    );
   }
   // The message is sent when the script commits. The reply is the number of subscribers.
   const transaction = call.transaction as Transaction;

@@ -8,6 +8,7 @@ import type { Call } from '../commands/call.ts';
 import { type Command, commandGroup, type Row } from '../commands/command.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import type { Session } from '../sessions/session.ts';
+import type { ResultHolder } from './result-memory.ts';
 import type { RespServerInfo } from './server-state.ts';
 
 export interface ClientCall extends Call {
@@ -20,6 +21,8 @@ export interface ClientCall extends Call {
    * may then still be on their way, so the command must use its keys on the leader.
    */
   readonly proposal: Proposal | undefined;
+  /** The record that will write the reply. In a transaction, it is the record of EXEC. */
+  readonly resultHolder: ResultHolder | undefined;
 }
 
 /** Stands for a reply that a ReplyReceiver will get. */

@@ -25,6 +25,7 @@ import { runnerOf } from '../../redis/routing/script-server-commands.ts';
 import { AdmissionQueue } from '../../redis/server-state/admission-queue.ts';
 import { hasForbiddenSubscription } from '../../redis/server-state/client-rights.ts';
 import { DatabaseGate } from '../../redis/server-state/database-gate.ts';
+import { ResultMemory } from '../../redis/server-state/result-memory.ts';
 import {
   findChannels,
   type Redirect,
@@ -176,6 +177,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly lastDocument: LastDocument;
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
+  readonly resultMemory: ResultMemory;
   readonly oversizedMessages: OversizedMessages;
   readonly scripts: Scripts;
   readonly drops: Drops = {
@@ -222,6 +224,8 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.redirect = this.redisMode === 'standalone' ? 'forward' : (options.redirect ?? 'auto');
     this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
+    const replyMemory = new SharedBudget(this.limits.repliesBytesMax);
+    this.resultMemory = new ResultMemory(replyMemory, options.clock);
     this.admissionQueue = new AdmissionQueue(options.store, options.clock);
     this.#budget = options.budget ?? new ConnectionBudget();
     this.spools = new SpoolSpace(this.limits, this.#budget);
@@ -273,7 +277,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       spools: this.spools,
       admissionQueue: this.admissionQueue,
       commandMemory: new SharedBudget(Math.min(this.limits.receivedBytesMax, heapBytesMax() / 2)),
-      replyMemory: new SharedBudget(this.limits.repliesBytesMax),
+      replyMemory,
       pipelineMemory: new SharedBudget(this.limits.pipelinedBytesMax),
       names: new CommandNameCache(),
       receipts: new ReceiptEncoder(options.store),

@@ -20,6 +20,7 @@ import { Diagnostics } from '../../../src/redis/diagnostics/diagnostics.ts';
 import { runnerOf } from '../../../src/redis/routing/script-server-commands.ts';
 import { AdmissionQueue } from '../../../src/redis/server-state/admission-queue.ts';
 import { DatabaseGate } from '../../../src/redis/server-state/database-gate.ts';
+import { ResultMemory } from '../../../src/redis/server-state/result-memory.ts';
 import type { RespServerInfo } from '../../../src/redis/server-state/server-state.ts';
 import { Machine } from '../../../src/redis/services/machine/machine.ts';
 import { OversizedMessages } from '../../../src/redis/services/oversized-messages.ts';
@@ -98,6 +99,10 @@ export function testServer(
     permissions: new PermissionCodec(CATALOG),
     oversizedMessages: new OversizedMessages(store.servers),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
+    resultMemory: new ResultMemory(
+      new SharedBudget(DEFAULT_RESP_LIMITS.repliesBytesMax),
+      host.clock,
+    ),
     ownSlots: new OwnSlots(store),
     sentinel: new Sentinel({ store, clock: host.clock, channels, isReady: () => true }),
     isReady: () => true,

@@ -15,7 +15,6 @@ import { RespWriter } from '../replies/resp-writer.ts';
 const MEBIBYTE = 1024 * 1024;
 /** Encoding this many results takes about a millisecond. */
 const STEP_ROWS = 256;
-const LINE_FEED = 0x0a;
 const FLAG_ORDER: readonly Flag[] = [
   'CASESENSITIVE',
   'SORTABLE',
@@ -87,8 +86,7 @@ export function* searchReply(page: ResultPage, { protocol, isHttp }: Recipient):
     }
     if (!isEncoded) continue;
     encodedCount += items.length;
-    const bytes = RespWriter.encode(items.splice(0), protocol);
-    parts.push(bytes.subarray(bytes.indexOf(LINE_FEED) + 1));
+    parts.push(...encodeItems(items.splice(0), protocol));
   }
   const results: Reply = isEncoded
     ? { kind: 'encoded', resp2: [Buffer.from(`*${encodedCount}\r\n`), ...parts], resp3: [] }
@@ -101,6 +99,16 @@ export function* searchReply(page: ResultPage, { protocol, isHttp }: Recipient):
     ['total_results', total],
     ['warning', []],
   ]);
+}
+
+/** Returns the encoded items in parts. Large values become parts, and are not copied. */
+export function encodeItems(items: readonly Reply[], protocol: 2 | 3): Buffer[] {
+  const writer = new RespWriter();
+  writer.protocol = protocol;
+  for (const item of items) writer.write(item);
+  const encoded: Buffer[] = [];
+  writer.sendTo({ writeAtOnce: () => 0, write: (parts) => encoded.push(...parts) });
+  return encoded;
 }
 
 function describeRow(request: SearchRequest, row: Row): Entry[] {

@@ -248,8 +248,11 @@ export class OrderedReplies {
     }
   }
 
-  #writeReply({ reply, count, isSilent, protocol }: ClientCommand): void {
+  #writeReply(command: ClientCommand): void {
+    const { reply, count, isSilent, protocol } = command;
     const { writer, server } = this.#dependencies;
+    // From here on, the reply counts as output of the connection.
+    command.releaseResults();
     if (isError(reply) && !reply.isCounted) countError(server.counters, reply.text, count);
     // As in Redis, CLIENT REPLY does not suppress messages or subscription confirmations.
     if (isSilent && !isPushes(reply)) return;

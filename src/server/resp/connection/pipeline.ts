@@ -647,6 +647,7 @@ export class Pipeline {
     const { call, reservedBytes, roomBytes } = command;
     command.reservedBytes = 0;
     command.roomBytes = 0;
+    if (this.#isClosed) command.releaseResults();
     if (reservedBytes > 0) commandMemory.take(-reservedBytes);
     if (roomBytes > 0) store.limits.release((call as ClientCall).keyspace, roomBytes);
   }

@@ -1,54 +1,33 @@
 // Runs FT.SEARCH: evaluates the query on this node's copy of the index, and then reads the
-// documents of the requested page.
+// documents of the requested page, if the results show any part of them.
 
-import { KvorumError } from '../../../../base/errors.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
-import { commandLimits } from '../../../../parts/datatypes/command-memory.ts';
-import { SearchError } from '../../../../parts/search/option-reader.ts';
 import { parseSearchRequest } from '../../../../parts/search/search-request.ts';
 import type { Reply } from '../../../../redis/commands/replies/reply.ts';
 import { findReadableKeys, recheckQuery } from '../../../../redis/commands/search/index-rights.ts';
 import { searchReply } from '../../../../redis/commands/search/search-replies.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
-import { indexNameOf } from './search-call.ts';
+import { FETCHED_KEYS_MAX, RunningQuery } from './running-query.ts';
 
-/** The documents that a query reads at once. */
-const FETCHED_KEYS_MAX = 256;
+export function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply> {
+  return RunningQuery.answer(call, search, (query) => findResults(call, query));
+}
 
-/** Limits the evaluation of a query without TIMEOUT. A scan of a million vectors takes a second. */
-const DEFAULT_TIMEOUT_MS = 60_000;
-
-/** Libraries compare this text with that of Redis. */
-const TIMED_OUT = new SearchError('Timeout limit was reached');
-
-const CLIENT_GONE = new KvorumError('CLOSED', 'the client has disconnected', 'Connect again.');
-
-export async function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply> {
-  const { args, server, session, store } = call;
-  const name = indexNameOf(call);
-  const opened = await search.open(name, (definition) => {
+async function findResults(call: ClientCall, query: RunningQuery): Promise<Reply> {
+  const opened = await query.open((definition) => {
     findReadableKeys(call, definition);
-    return parseSearchRequest(definition, args.slice(2));
+    return parseSearchRequest(definition, call.args.slice(2));
   });
-  if (opened === undefined) throw new SearchError(`${name.name}: no such index`);
   const { index, prepared: request } = opened;
-  const endMs = server.clock.monotonicMs() + (request.timeoutMs || DEFAULT_TIMEOUT_MS);
-  const checkActive = () => {
-    if (session.isClosed) throw CLIENT_GONE;
-    if (server.clock.monotonicMs() > endMs) throw TIMED_OUT;
-  };
   const mayRead = findReadableKeys(call, index.definition);
-  const steps = index.search(request, {
-    nowMs: store.wallMs(),
-    mayRead,
-    replyBytesMax: commandLimits().replyBytesMax,
-  });
-  const page = await search.run(steps, checkActive);
+  const options = { nowMs: call.store.wallMs(), mayRead, memory: query };
+  const page = await query.run(index.search(request, options));
   for (;;) {
     const keys = page.wantedKeys(FETCHED_KEYS_MAX);
     recheckQuery(call, index.definition, { isFiltered: mayRead !== undefined, keys });
-    if (keys.length === 0) return search.run(searchReply(page, session), checkActive);
-    await opened.readDocuments(keys, (key, source) => search.run(page.accept(key, source)));
-    if (session.isClosed) throw CLIENT_GONE;
+    if (keys.length === 0) return query.run(searchReply(page, call.session));
+    if (page.needsDocuments) {
+      await query.readDocuments(opened, keys, (key, source) => page.accept(key, source));
+    } else await query.run(page.acceptAsIndexed(keys));
   }
 }

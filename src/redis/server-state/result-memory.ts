@@ -1,0 +1,207 @@
+// Shares the node's budget for unsent replies between the queries that are collecting results. A
+// result counts from its first row until its reply is written, and then as output of its
+// connection.
+//
+// The size of a result is known only at its end. If all queries waited for memory alike, each could
+// hold a part of the budget, and none could finish. So there are two ways to get memory:
+//
+// - All queries share an eighth of the budget. A query goes on while it holds less than is still
+//   free there, so large results stop first, and leave room for small results.
+// - One query at a time has the turn, and grows beyond that share. It waits only for results that
+//   are on their way to their clients, which need no further memory to leave.
+//
+// A connection writes its replies in order. So only its oldest running query may get the turn.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { Clock, Timer } from '../../base/host/host.ts';
+import type { SharedBudget } from '../../base/shared-budget.ts';
+
+/** The fractions of the budget for the queries without the turn, and for open cursors. */
+const COMMON_SHARE = 1 / 8;
+const CURSORS_SHARE = 1 / 4;
+/** While other replies take no more than this fraction, the query with the turn never waits. */
+const LEAVING_SHARE_MIN = 1 / 8;
+/** A result of this size never waits, like a small pipeline. */
+const SMALL_RESULT_BYTES = 128 * 1024;
+/** A client that has stopped reading is disconnected after the same time. */
+const WAIT_MS_MAX = 30_000;
+/** The interval at which waiting queries check whether connections have sent their output. */
+const POLL_MS = 20;
+
+const NO_MEMORY = new KvorumError(
+  'OVERLOADED',
+  `the query has waited for ${WAIT_MS_MAX / 1000} s, because the results of other queries and ` +
+    'unread replies fill the memory of this node',
+  'Try again, or ask for fewer results or fields.',
+);
+
+/** The memory of the result of one query. */
+export interface ResultReservation {
+  readonly bytes: number;
+  /** Whether the result may grow further. */
+  readonly hasRoom: boolean;
+  /** Counts bytes that are already allocated. A negative number releases bytes. */
+  add(bytes: number): void;
+  /** Resolves when the result may grow, or has been released. Rejects with OVERLOADED. */
+  waitForRoom(): Promise<void>;
+  /** Records that the result is complete. Its bytes still count. */
+  finish(): void;
+  /** Releases all bytes. Later calls of any method have no effect. */
+  release(): void;
+}
+
+/** The record of a command, which releases its results when it writes its reply. */
+export interface ResultHolder {
+  holdResult(result: ResultReservation): void;
+}
+
+interface ConnectionQueries {
+  /** Oldest first. */
+  readonly running: Set<Account>;
+  /** The bytes of the results that have had the turn. A transaction may hold several. */
+  largeBytes: number;
+}
+
+interface Account {
+  readonly queries: ConnectionQueries;
+  bytes: number;
+  /** Whether the bytes count in the common share, because the query has not had the turn. */
+  isCommon: boolean;
+  isReleased: boolean;
+}
+
+interface Wait extends PromiseWithResolvers<void> {
+  readonly endMs: number;
+}
+
+export class ResultMemory {
+  /** Queries that have waited for memory, and queries that have been refused after their wait. */
+  readonly counters = { waits: 0, refusals: 0 };
+  readonly #budget: SharedBudget;
+  readonly #clock: Clock;
+  readonly #connections = new WeakMap<object, ConnectionQueries>();
+  /** In the order in which they began. */
+  readonly #waits = new Map<Account, Wait>();
+  #turn: Account | undefined;
+  #resultBytes = 0;
+  #commonBytes = 0;
+  #cursorBytes = 0;
+  #pollTimer: Timer | undefined;
+
+  constructor(budget: SharedBudget, clock: Clock) {
+    this.#budget = budget;
+    this.#clock = clock;
+  }
+
+  /** The bytes of all results whose replies are not written yet, and of open cursors. */
+  get bytes(): number {
+    return this.#resultBytes + this.#cursorBytes;
+  }
+
+  get cursorBytesMax(): number {
+    return CURSORS_SHARE * this.#budget.bytesMax;
+  }
+
+  /** Call it when a query starts, so that the queries of a connection are known in their order. */
+  reserve(connection: object): ResultReservation {
+    const queries = this.#connections.get(connection) ?? { running: new Set(), largeBytes: 0 };
+    this.#connections.set(connection, queries);
+    const account: Account = { queries, bytes: 0, isCommon: true, isReleased: false };
+    queries.running.add(account);
+    const hasRoom = () => this.#hasRoom(account);
+    return {
+      get bytes() {
+        return account.bytes;
+      },
+      get hasRoom() {
+        return hasRoom();
+      },
+      add: (bytes) => this.#add(account, bytes),
+      waitForRoom: () => this.#waitForRoom(account),
+      finish: () => this.#finish(account),
+      release: () => {
+        this.#add(account, -account.bytes);
+        account.isReleased = true;
+        this.#finish(account);
+      },
+    };
+  }
+
+  /**
+   * Reserves bytes that an open cursor keeps between its commands, or returns false if the cursors
+   * have used up their share. A negative number releases bytes.
+   */
+  takeForCursor(bytes: number): boolean {
+    if (bytes > 0 && this.#cursorBytes + bytes > this.cursorBytesMax) return false;
+    this.#cursorBytes += bytes;
+    this.#budget.add(bytes);
+    return true;
+  }
+
+  #add(account: Account, bytes: number): void {
+    if (account.isReleased) return;
+    account.bytes += bytes;
+    this.#resultBytes += bytes;
+    if (account.isCommon) this.#commonBytes += bytes;
+    else account.queries.largeBytes += bytes;
+    this.#budget.add(bytes);
+  }
+
+  /** Gives the query the turn if it needs the turn, and no other query has a claim to it. */
+  #hasRoom(account: Account): boolean {
+    if (account.bytes <= SMALL_RESULT_BYTES) return true;
+    const { bytes, bytesMax, isSpent } = this.#budget;
+    const { queries } = account;
+    if (account.isCommon) {
+      if (!isSpent && account.bytes < COMMON_SHARE * bytesMax - this.#commonBytes) return true;
+      const isOldest = queries.running.values().next().value === account;
+      if (this.#turn !== undefined || !isOldest) return false;
+      this.#turn = account;
+      this.#commonBytes -= account.bytes;
+      queries.largeBytes += account.bytes;
+      account.isCommon = false;
+    }
+    const leavingBytes = bytes - queries.largeBytes - this.#commonBytes - this.#cursorBytes;
+    return !isSpent || leavingBytes <= LEAVING_SHARE_MIN * bytesMax;
+  }
+
+  async #waitForRoom(account: Account): Promise<void> {
+    if (this.#hasRoom(account)) return;
+    const endMs = this.#clock.monotonicMs() + WAIT_MS_MAX;
+    const wait = this.#waits.get(account) ?? { ...Promise.withResolvers<void>(), endMs };
+    this.#waits.set(account, wait);
+    this.counters.waits += 1;
+    this.#schedulePoll();
+    await wait.promise;
+  }
+
+  #finish(account: Account): void {
+    account.queries.running.delete(account);
+    this.#waits.get(account)?.resolve();
+    this.#waits.delete(account);
+    if (this.#turn !== account) return;
+    this.#turn = undefined;
+    this.#endWaits();
+  }
+
+  #endWaits(): void {
+    const nowMs = this.#clock.monotonicMs();
+    for (const [account, wait] of this.#waits) {
+      if (this.#hasRoom(account)) wait.resolve();
+      else if (nowMs >= wait.endMs) {
+        this.counters.refusals += 1;
+        wait.reject(NO_MEMORY);
+      } else continue;
+      this.#waits.delete(account);
+    }
+  }
+
+  #schedulePoll(): void {
+    if (this.#waits.size === 0) return;
+    this.#pollTimer ??= this.#clock.after(POLL_MS, () => {
+      this.#pollTimer = undefined;
+      this.#endWaits();
+      this.#schedulePoll();
+    });
+  }
+}

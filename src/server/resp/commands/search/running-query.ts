@@ -1,0 +1,176 @@
+// A query of any kind, from its arrival until it has its reply. All its steps and waits go through
+// this class, which ends them at the query's timeout or when its client has gone, and pauses them
+// while the node has no memory for the result (result-memory.ts).
+
+import { KvorumError } from '../../../../base/errors.ts';
+import type { Timer } from '../../../../base/host/host.ts';
+import type { OpenedIndex, SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
+import { commandLimits } from '../../../../parts/datatypes/command-memory.ts';
+import type { Steps } from '../../../../parts/datatypes/steps.ts';
+import type { IndexDefinition } from '../../../../parts/search/definition.ts';
+import { refuse, SearchError } from '../../../../parts/search/option-reader.ts';
+import type { MemoryMeter } from '../../../../parts/search/result-page.ts';
+import type { Source } from '../../../../parts/search/source.ts';
+import type { Reply } from '../../../../redis/commands/replies/reply.ts';
+import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
+import type { ResultReservation } from '../../../../redis/server-state/result-memory.ts';
+import { indexNameOf } from './search-call.ts';
+
+/** The documents that a query reads at once. */
+export const FETCHED_KEYS_MAX = 256;
+
+/** Limits the evaluation of a query without TIMEOUT. A scan of a million vectors takes a second. */
+const DEFAULT_TIMEOUT_MS = 60_000;
+/** A longer TIMEOUT would overflow a timer. It is 24 days. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+
+/** Libraries compare this text with that of Redis. */
+const TIMED_OUT = new SearchError('Timeout limit was reached');
+const CLIENT_GONE = new KvorumError('CLOSED', 'the client has disconnected', 'Connect again.');
+/** Interrupts a read of documents, so that a waiting query holds none of them. */
+const OUT_OF_ROOM = new Error('the result must wait for memory');
+
+interface TimedRequest {
+  /** The value of TIMEOUT. As in Redis, 0 sets no limit. */
+  readonly timeoutMs: number | undefined;
+}
+
+/** Takes the current document of a key, or undefined if the key does not exist. */
+type DocumentConsumer = (key: string, source: Source | undefined) => Steps<void>;
+
+export class RunningQuery implements MemoryMeter {
+  readonly #call: ClientCall;
+  readonly #search: SearchIndexes;
+  readonly #result: ResultReservation;
+  readonly #arrivalMs: number;
+  readonly #timeout = Promise.withResolvers<never>();
+  #timer: Timer | undefined;
+  #endMs = Number.POSITIVE_INFINITY;
+
+  private constructor(call: ClientCall, search: SearchIndexes) {
+    this.#call = call;
+    this.#search = search;
+    this.#result = call.server.resultMemory.reserve(call.session);
+    this.#arrivalMs = call.server.clock.monotonicMs();
+  }
+
+  /**
+   * Resolves with the reply of `work`. At the timeout, it rejects at once, and `work` fails after
+   * its current step or wait. The bytes that `work` has added count until the reply is written.
+   */
+  static async answer(
+    call: ClientCall,
+    search: SearchIndexes,
+    work: (query: RunningQuery) => Promise<Reply>,
+  ): Promise<Reply> {
+    const query = new RunningQuery(call, search);
+    const result = query.#result;
+    try {
+      const reply = await Promise.race([work(query), query.#timeout.promise]);
+      result.finish();
+      if (call.resultHolder === undefined) result.release();
+      else call.resultHolder.holdResult(result);
+      return reply;
+    } catch (error) {
+      result.release();
+      throw error;
+    } finally {
+      query.#timer?.cancel();
+      query.#endMs = Number.NEGATIVE_INFINITY;
+    }
+  }
+
+  /** Opens the index that the command names. See SearchIndexes.open() for `prepare`. */
+  async open<Request extends TimedRequest>(
+    prepare: (definition: IndexDefinition) => Request,
+  ): Promise<OpenedIndex<Request>> {
+    const name = indexNameOf(this.#call);
+    const opened = await this.#search.open(name, (definition) => {
+      const request = prepare(definition);
+      if (request.timeoutMs) this.limitTime(request.timeoutMs);
+      return request;
+    });
+    if (opened === undefined) throw new SearchError(`${name.name}: no such index`);
+    this.limitTime(opened.prepared.timeoutMs);
+    this.checkActive();
+    return opened;
+  }
+
+  /** Applies TIMEOUT from the arrival on, or else the default from now on. open() calls it. */
+  limitTime(timeoutMs: number | undefined): void {
+    if (this.#endMs !== Number.POSITIVE_INFINITY) return;
+    const { clock } = this.#call.server;
+    const nowMs = clock.monotonicMs();
+    this.#endMs = timeoutMs ? this.#arrivalMs + timeoutMs : nowMs + DEFAULT_TIMEOUT_MS;
+    if (!timeoutMs || timeoutMs > TIMEOUT_MS_MAX) return;
+    const leftMs = Math.max(0, this.#endMs - nowMs);
+    this.#timer = clock.after(leftMs, () => this.#timeout.reject(TIMED_OUT));
+  }
+
+  readonly checkActive = (): void => {
+    const { server, session } = this.#call;
+    if (session.isClosed) throw CLIENT_GONE;
+    if (server.clock.monotonicMs() > this.#endMs) throw TIMED_OUT;
+  };
+
+  /** Counts memory of the result, and refuses a result that is too large for a reply. */
+  add(bytes: number): void {
+    this.#result.add(bytes);
+    const { replyBytesMax } = commandLimits();
+    if (bytes > 0 && this.#result.bytes > replyBytesMax) {
+      refuse(
+        `ERR the results take more than ${replyBytesMax} bytes. ` +
+          'Read them in pages with LIMIT, or choose fields with RETURN.',
+      );
+    }
+  }
+
+  /** Runs a computation in time slices. Between two steps, it may wait for memory. */
+  async run<Result>(steps: Steps<Result>): Promise<Result> {
+    try {
+      for (;;) {
+        const step = await this.#search.run(this.#runWhileRoom(steps), this.checkActive);
+        if (step.done) return step.value;
+        await this.#waitForRoom();
+      }
+    } finally {
+      steps.return(undefined as Result);
+    }
+  }
+
+  /** Reads the documents of some keys, and passes each of them to `accept` once, in order. */
+  async readDocuments(
+    opened: Pick<OpenedIndex<unknown>, 'readDocuments'>,
+    keys: readonly string[],
+    accept: DocumentConsumer,
+  ): Promise<void> {
+    let readCount = 0;
+    const visit = async (key: string, source?: Source) => {
+      await this.#search.run(accept(key, source), this.checkActive);
+      readCount += 1;
+      if (readCount < keys.length && !this.#result.hasRoom) throw OUT_OF_ROOM;
+    };
+    while (readCount < keys.length) {
+      await this.#waitForRoom();
+      try {
+        await opened.readDocuments(keys.slice(readCount), visit);
+      } catch (error) {
+        if (error !== OUT_OF_ROOM) throw error;
+      }
+    }
+    this.checkActive();
+  }
+
+  *#runWhileRoom<Result>(steps: Steps<Result>): Steps<IteratorResult<void, Result>> {
+    for (;;) {
+      const step = steps.next();
+      if (step.done || !this.#result.hasRoom) return step;
+      yield;
+    }
+  }
+
+  async #waitForRoom(): Promise<void> {
+    if (!this.#result.hasRoom) await this.#result.waitForRoom();
+    this.checkActive();
+  }
+}
