@@ -145,8 +145,7 @@ export class DaemonCluster extends RedisCluster {
       const node = this.node(name);
       if (node === undefined || node === asking) return [];
       const readStatus = async (): Promise<SeedStatus> => {
-        const status = node.cluster.status();
-        return { ...status, self: { id: status.self, stage: this.#stageOf(name) } };
+        return { ...node.cluster.status(), self: { stage: this.#stageOf(name) } };
       };
       return { readStatus, readTopology: async () => node.members.report() };
     });

@@ -58,8 +58,6 @@ export interface RoutineReport {
 
 /** A run with this event begins with it, on nodes of the oldest release: all gates are closed. */
 const UPGRADE = 'upgrade';
-/** The time within which the nodes with subscribers notice that a publishing node has stopped. */
-const STOP_NOTICED_MS = 2_000;
 const FOUNDERS = 3;
 const EVENTS_PER_RUN = 4;
 /** Clients work for this long before and after each event. */
@@ -180,8 +178,6 @@ class RoutineRun {
     const { events } = this.#plan;
     if (events[0] === UPGRADE) await this.#playEvent(UPGRADE);
     this.#application.isUpgraded = true;
-    // A node of 0.5.0 disconnects the subscribers of its expiries when it stops.
-    if (events[0] === UPGRADE) await this.#world.sleep(STOP_NOTICED_MS);
     this.#subscribers.followKeyspaceEvents();
     for (const name of events.filter((each) => each !== UPGRADE)) await this.#playEvent(name);
     await this.#world.sleep(QUIET_MS);

@@ -37,7 +37,7 @@ import {
 import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
-const RELEASE_WITHOUT_PAGED_STRINGS = '2855d45d';
+const RELEASE_WITHOUT_CONDITIONS = '2855d45d';
 const RELEASE_WITHOUT_DOCUMENTS = 'd85715b5';
 const ALL = [0, 1, 2];
 const POLICY = 'volatile-ttl';
@@ -152,13 +152,10 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
       await ledByNew.check();
     }
   });
-  await t.test('a restore sends a cluster of 0.2.0 nothing that it would misread', async (t) => {
-    const program = await installRelease(RELEASE_WITHOUT_PAGED_STRINGS, t);
+  await t.test('a restore refuses a cluster of 0.2.0', async (t) => {
+    const program = await installRelease(RELEASE_WITHOUT_CONDITIONS, t);
     const args = restoreArgs(await startCluster({ nodes: 1, owner: t, program, configuration }));
-    match((await runKvorum(args)).stderr, /a large string.*NOT_UPGRADED/s);
-    for (const options of [['--dry-run'], ['--match', 'none']]) {
-      match((await runKvorum([...args, ...options])).stderr, /--match.*NOT_UPGRADED/s);
-    }
+    match((await runKvorum(args)).stderr, /a release before 0\.6\.0.*NOT_UPGRADED/s);
   });
   await t.test('neither program restores a document into a cluster of 0.5.0', async (t) => {
     const program = await installRelease(RELEASE_WITHOUT_DOCUMENTS, t);

@@ -23,8 +23,8 @@ export interface GrowthStep {
   readonly busy: number;
   /** Requests per second of the whole cluster. */
   readonly requests: number;
-  /** The fraction of the requests that were rejected. Release 0.4.0 leaves it out. */
-  readonly rejectedShare?: number;
+  /** The fraction of the requests that were rejected. */
+  readonly rejectedShare: number;
   /** Whether the new nodes have not lowered the load. */
   readonly hasFailed?: boolean;
 }

@@ -333,10 +333,10 @@ function checkStep(
   count: number,
 ): GrowthStep | undefined {
   if (step === undefined) return undefined;
-  const { busy, requests, rejectedShare = 0 } = measureStep(trend, count);
+  const { busy, requests, rejectedShare } = measureStep(trend, count);
   if (rejectedShare === 0 && busy <= UTILIZATION_THRESHOLDS.goal) return undefined;
   if (count <= step.nodes) return { ...step, hasFailed: false };
-  if (rejectedShare < REJECTIONS_LEFT_MAX * (step.rejectedShare ?? 0)) return undefined;
+  if (rejectedShare < REJECTIONS_LEFT_MAX * step.rejectedShare) return undefined;
   const share = 1 - RELIEF_MIN * (1 - step.nodes / count);
   const growth = step.requests === 0 ? 1 : requests / step.requests;
   return busy <= share * step.busy * growth ? undefined : { ...step, hasFailed: true };

@@ -18,8 +18,8 @@ const CommandCalls = Type.Record(
   { description: 'Redis commands by name: [calls, failed calls].' },
 );
 
-const StoredKeys = optional(integer('Keys of which the node has a replica.'));
-const DiskReads = optional(number('Lookups per second that missed the block cache.'));
+const StoredKeys = integer('Keys of which the node has a replica.');
+const DiskReads = number('Lookups per second that missed the block cache.');
 const CacheHitPercent = optional(number('Hit rate of the block cache; absent without lookups.'));
 
 const LargeCommand = Type.Object({
@@ -30,7 +30,6 @@ const LargeCommand = Type.Object({
   waiting: integer('Commands that wait for the large commands of its replica group.'),
 });
 
-/** An early build of 0.1.0 reports none of the optional fields except `disk`. */
 const NodeReport = Type.Object({
   release: text(),
   runtime: text('The version of Node.js.'),
@@ -38,15 +37,13 @@ const NodeReport = Type.Object({
   uptimeMs: integer(),
   keys: integer('Keys whose first live replica is on this node. They add up over all nodes.'),
   storedKeys: StoredKeys,
-  slotsHeld: optional(integer('Slots of the first keyspace of which the node has a replica.')),
+  slotsHeld: integer('Slots of the first keyspace of which the node has a replica.'),
   keyspaces: Type.Array(
     Type.Object({ name: text(), keys: integer(), storedKeys: StoredKeys, expiring: integer() }),
   ),
   dataBytes: integer('Size of all replicas on this node: tables, value files and commit log.'),
-  deadBytes: optional(
-    integer(
-      'Estimated part of the data that has expired, or was replaced or given to other nodes.',
-    ),
+  deadBytes: integer(
+    'Estimated part of the data that has expired, or was replaced or given to other nodes.',
   ),
   tableBytes: integer(),
   valueFileBytes: integer(),
@@ -69,26 +66,22 @@ const NodeReport = Type.Object({
   slotsRebuilding: integer(),
   scrubbedAsOfMs: integer('The time as of which all files were verified; 0 during the first pass.'),
   damagedFiles: integer(),
-  cache: optional(
-    Type.Object(
-      { bytes: integer(), diskReads: DiskReads, hitPercent: CacheHitPercent },
-      { description: 'The block cache, with its lookups of the last minute.' },
-    ),
+  cache: Type.Object(
+    { bytes: integer(), diskReads: DiskReads, hitPercent: CacheHitPercent },
+    { description: 'The block cache, with its lookups of the last minute.' },
   ),
-  acrossGroups: optional(
-    Type.Object(
-      {
-        committed: integer('Commands that the node has coordinated and committed since its start.'),
-        conflicts: integer('Attempts that it has repeated because of another transaction.'),
-        open: integer('Records of open transactions in its logs.'),
-        oldestOpenMs: integer(),
-      },
-      { description: 'Transactions across replica groups.' },
-    ),
+  acrossGroups: Type.Object(
+    {
+      committed: integer('Commands that the node has coordinated and committed since its start.'),
+      conflicts: integer('Attempts that it has repeated because of another transaction.'),
+      open: integer('Records of open transactions in its logs.'),
+      oldestOpenMs: integer(),
+    },
+    { description: 'Transactions across replica groups.' },
   ),
-  largeCommands: optional(
-    Type.Array(LargeCommand, { description: 'The large commands that the node is running.' }),
-  ),
+  largeCommands: Type.Array(LargeCommand, {
+    description: 'The large commands that the node is running.',
+  }),
 });
 
 export const NodesResponse = Type.Object({

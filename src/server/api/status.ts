@@ -138,12 +138,6 @@ const DataCenter = Type.Object({
   ),
 });
 
-const Warning = Type.Object({
-  kind: text(),
-  name: text('The node or keyspace that the warning concerns.'),
-  message: text(),
-});
-
 const TransferProgress = {
   bytesDone: optional(integer('Estimate of the bytes that have arrived.')),
   bytesLeft: optional(integer('Estimate of the bytes left to transfer.')),
@@ -222,7 +216,6 @@ export const StatusResponse = Type.Object({
     description: 'A cluster is healthy if all its conditions are notes.',
   }),
   conditions: Type.Array(Condition, { description: 'What is wrong, the worst first.' }),
-  warnings: Type.Array(Warning, { description: 'The conditions in the form of release 0.4.0.' }),
   members: Type.Array(Member),
   dataCenters: optional(Type.Array(DataCenter, { description: 'Absent if there is only one.' })),
   owners: Type.Array(SlotOwner, {
@@ -236,10 +229,10 @@ export const StatusResponse = Type.Object({
   }),
   slotsRefilling: integer(),
   moves: optional(MovesResponse),
-  rebuilds: optional(Type.Array(Rebuild, { description: 'Nodes that are rebuilding lost data.' })),
+  rebuilds: Type.Array(Rebuild, { description: 'Nodes that are rebuilding lost data.' }),
   partitions: PartitionsResponse,
-  scale: optional(ScaleResponse),
-  consumers: optional(Type.Array(ConsumerStatus)),
+  scale: ScaleResponse,
+  consumers: Type.Array(ConsumerStatus),
 });
 
 export type ReadinessResponse = Json<typeof ReadinessResponse>;

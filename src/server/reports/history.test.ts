@@ -6,9 +6,10 @@ import { coarsen, pointsOf, type Sample, summarizeLookups } from './samples.ts';
 const DAY_MS = 86_400_000;
 
 function sampleAt(atMs: number, changes: Partial<Sample> = {}): Sample {
-  const sizes = { keys: 5, dataBytes: 100, memoryBytes: 1_000, clients: 1 };
+  const sizes = { keys: 5, storedKeys: 10, dataBytes: 100, memoryBytes: 1_000, clients: 1 };
   const counts = { reads: [20], writes: [], failed: 0, cpuMs: 100, commands: {} };
-  return { atMs, spanMs: SAMPLE_MS, ...sizes, ...counts, ...changes };
+  const cache = { hits: 0, misses: 0 };
+  return { atMs, spanMs: SAMPLE_MS, cache, ...sizes, ...counts, ...changes };
 }
 
 test('every range has a bounded number of points with the same rate, after two days', () => {
@@ -48,16 +49,17 @@ test('the quantiles of the cluster weigh every request equally, not every node',
   ok(Number(pointsOf([slow])[0]?.readP50Ms) > 64);
 });
 
-test('cache lookups add up, and an early build adds no false figures', () => {
-  const earlier = sampleAt(SAMPLE_MS);
+test('cache lookups add up, and there is no hit rate without lookups', () => {
+  const idle = sampleAt(SAMPLE_MS);
   const cold = sampleAt(SAMPLE_MS, { cache: { hits: 0, misses: 100 }, storedKeys: 15 });
   const warm = sampleAt(2 * SAMPLE_MS, { cache: { hits: 300, misses: 0 } });
   const figuresOf = (...samples: Sample[]) => {
     return pointsOf(samples).map((p) => [p.diskReads, p.cacheHitPercent, p.storedKeys]);
   };
-  deepEqual(figuresOf(earlier), [[undefined, undefined, undefined]]);
+  deepEqual(figuresOf(idle), [[0, undefined, 10]]);
   deepEqual(figuresOf(cold), [[10, 0, 15]]);
-  deepEqual(figuresOf(earlier, cold), [[10, 0, undefined]]);
-  deepEqual(figuresOf(...coarsen([cold, warm], 3 * SAMPLE_MS)), [[5, 75, undefined]]);
+  deepEqual(figuresOf(idle, cold), [[10, 0, 25]]);
+  deepEqual(figuresOf(...coarsen([cold, warm], 3 * SAMPLE_MS)), [[5, 75, 10]]);
   deepEqual(summarizeLookups([cold, warm]), { diskReads: 5, hitPercent: 75 });
+  deepEqual(summarizeLookups([]), { diskReads: 0, hitPercent: undefined });
 });

@@ -90,7 +90,7 @@ export function reportNode(
     clusterName: view.clusterName,
     uptimeMs: Math.round(info.clock.monotonicMs() - info.startedAtMs),
     keys: sum(keyspaces.map((each) => each.keys)),
-    storedKeys: sum(keyspaces.map(({ storedKeys = 0 }) => storedKeys)),
+    storedKeys: sum(keyspaces.map(({ storedKeys }) => storedKeys)),
     slotsHeld: metrics.slotsHeld,
     keyspaces,
     dataBytes: dataBytesOf(metrics),

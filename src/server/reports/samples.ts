@@ -17,10 +17,10 @@ export interface Sample {
   /** Processor time of all threads. */
   readonly cpuMs: number;
   readonly commands: CommandCalls;
-  /** Lookups in the block cache. An early build of 0.1.0 reports none of the optional fields. */
-  readonly cache?: CacheLookups | undefined;
+  /** Lookups in the block cache. */
+  readonly cache: CacheLookups;
   readonly keys: number;
-  readonly storedKeys?: number;
+  readonly storedKeys: number;
   readonly dataBytes: number;
   readonly memoryBytes: number;
   readonly clients: number;
@@ -53,12 +53,10 @@ export function addCalls(all: readonly CommandCalls[]): CommandCalls {
   return Object.fromEntries(sums);
 }
 
-function addLookups(samples: readonly Sample[]): CacheLookups | undefined {
-  const known = samples.flatMap(({ cache }) => cache ?? []);
-  if (known.length === 0) return undefined;
+function addLookups(samples: readonly Sample[]): CacheLookups {
   return {
-    hits: sum(known.map(({ hits }) => hits)),
-    misses: sum(known.map(({ misses }) => misses)),
+    hits: sum(samples.map(({ cache }) => cache.hits)),
+    misses: sum(samples.map(({ cache }) => cache.misses)),
   };
 }
 
@@ -67,14 +65,13 @@ export function summarizeLookups(samples: readonly Sample[]) {
   const cache = addLookups(samples);
   const spanMs = sum(samples.map((sample) => sample.spanMs));
   return {
-    diskReads: cache && round((1_000 * cache.misses) / spanMs),
+    diskReads: spanMs === 0 ? 0 : round((1_000 * cache.misses) / spanMs),
     hitPercent: hitPercentOf(cache),
   };
 }
 
-function hitPercentOf(cache: CacheLookups | undefined): number | undefined {
-  if (cache === undefined || cache.hits + cache.misses === 0) return undefined;
-  return round((100 * cache.hits) / (cache.hits + cache.misses));
+function hitPercentOf({ hits, misses }: CacheLookups): number | undefined {
+  return hits + misses === 0 ? undefined : round((100 * hits) / (hits + misses));
 }
 
 /** Combines the samples of one node into intervals that end at multiples of `everyMs`. */
@@ -103,8 +100,6 @@ export function pointsOf(samples: readonly Sample[]): HistoryPoint[] {
     };
     const reads = addCounts(group.map((sample) => sample.reads));
     const writes = addCounts(group.map((sample) => sample.writes));
-    const lookups = addLookups(group);
-    const hasStoredKeys = group.every(({ storedKeys }) => storedKeys !== undefined);
     return {
       atMs,
       reads: rate((sample) => sum(sample.reads)),
@@ -115,10 +110,10 @@ export function pointsOf(samples: readonly Sample[]): HistoryPoint[] {
       writeP50Ms: quantileOf(writes, 0.5),
       writeP99Ms: quantileOf(writes, 0.99),
       cpuPercent: rate(({ cpuMs }) => cpuMs / 10),
-      diskReads: lookups && rate(({ cache }) => cache?.misses ?? 0),
-      cacheHitPercent: hitPercentOf(lookups),
+      diskReads: rate(({ cache }) => cache.misses),
+      cacheHitPercent: hitPercentOf(addLookups(group)),
       keys: total(({ keys }) => keys),
-      storedKeys: hasStoredKeys ? total(({ storedKeys = 0 }) => storedKeys) : undefined,
+      storedKeys: total(({ storedKeys }) => storedKeys),
       dataBytes: total(({ dataBytes }) => dataBytes),
       memoryBytes: total(({ memoryBytes }) => memoryBytes),
       clients: total(({ clients }) => clients),

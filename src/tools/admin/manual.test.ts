@@ -1,8 +1,6 @@
 import { doesNotMatch, equal, match, ok, throws } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { ERROR_CODES } from '../../base/errors.ts';
-import { FORMER_PAGES, FORMER_SECTIONS } from './former-pages.ts';
 import { Manual, parseHeadings } from './manual.ts';
 
 const manual = new Manual();
@@ -63,27 +61,6 @@ test('a search finds a phrase across lines, words that are apart, and headings f
   equal(manual.search('certif renew')[0]?.reference, 'docs/operating/tls.md#renewing');
   equal(manual.search('firewall')[0]?.reference, 'docs/operating/production.md#firewall');
   equal(manual.search('firewall xylophone').length, 0);
-});
-
-test('the pages, titles and cited sections of release 0.3.0 are found', () => {
-  const list = readFileSync(
-    new URL('../../../test/releases/manual-0.3.0.txt', import.meta.url),
-    'utf8',
-  );
-  const missing = list
-    .trim()
-    .split('\n')
-    .filter((reference) => !manual.lookUp(reference));
-  equal(missing.join(), '');
-  for (const [name, , successor] of FORMER_PAGES) {
-    equal(manual.find(name).text, manual.find(successor).text);
-  }
-  for (const [name, successor] of FORMER_SECTIONS) {
-    equal(manual.find(name).text, manual.find(successor).text);
-  }
-  equal(manual.find('Collections').name, 'docs/guides/recipes.md');
-  match(manual.find('cluster#copysets').text, /^## Copysets\n/);
-  match(manual.find('sentinel.md#ports').text, /^## Sentinel\n/);
 });
 
 test('the list begins with the tutorial, and ends with the internals', () => {

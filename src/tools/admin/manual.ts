@@ -6,7 +6,6 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import { badOption, ERROR_CODES } from '../../base/errors.ts';
 import { PACKAGE_ROOT } from '../package-root.ts';
-import { FORMER_PAGES, FORMER_SECTIONS } from './former-pages.ts';
 
 export interface Found {
   /** The path within the package. */
@@ -114,27 +113,12 @@ export class Manual {
     const isCode = ERROR_CODES.some((code) => code === bare.toUpperCase());
     const [file = '', anchor] = (isCode ? `${ERRORS_PAGE}#${bare}` : bare).toLowerCase().split('#');
     const name = this.#names.find((each) => hasEnding(each, file)) ?? this.#findByTitle(file);
-    if (name === undefined) return this.#findHttpCode(bare) ?? this.#findSuccessor(file, anchor);
-    const successor = FORMER_SECTIONS.get(`${name.replace(/^docs\/|\.md$/g, '')}#${anchor}`);
-    if (successor !== undefined) return this.find(successor);
+    if (name === undefined) return this.#findHttpCode(bare);
     const path = join(this.root, name);
     if (statSync(path).isDirectory())
       return { name, path, text: `${listBelow(name).join('\n')}\n` };
     const text = readFileSync(path, 'utf8');
     return { name, path, text: anchor ? cutSection(name, text, anchor) : text };
-  }
-
-  /** Finds the text that has replaced a former page: the section `anchor`, or else all of it. */
-  #findSuccessor(file: string, anchor: string | undefined): Found | undefined {
-    const [, , successor] =
-      FORMER_PAGES.find(([name]) => hasEnding(`docs/${name}.md`, file)) ??
-      FORMER_PAGES.find(([, title]) => title.toLowerCase() === file) ??
-      [];
-    if (successor === undefined) return undefined;
-    const found = this.find(successor);
-    const headings = parseHeadings(readFileSync(found.path, 'utf8'));
-    const hasSection = headings.some((heading) => heading.anchor === anchor);
-    return hasSection ? this.find(`${found.name}#${anchor}`) : found;
   }
 
   #findByTitle(title: string): string | undefined {

@@ -32,7 +32,6 @@ const WAIT_MS = 5_000;
 const FINAL_WAIT_MS = 100;
 const RETRY_PAUSE_MS = { min: 50, max: 2_000 };
 const RETENTION_MS = { min: 60_000, max: 7 * 24 * 3_600_000 };
-const FINAL_CODES = ['CURSOR_EXPIRED', 'NOT_UPGRADED'] as const;
 const RESET_LINE = /^\{"keyspace":"[^"]*","reset":/;
 
 /** See KvorumClient.changes(). */
@@ -74,7 +73,7 @@ export async function* readFeed(
         pauseMs = RETRY_PAUSE_MS.min;
       } catch (error) {
         signal?.throwIfAborted();
-        const isFinal = isPermanent(error) || FINAL_CODES.some((code) => hasCode(error, code));
+        const isFinal = isPermanent(error) || hasCode(error, 'CURSOR_EXPIRED');
         if (isFinal || performance.now() >= giveUpAtMs) throw error;
         tunnel.disconnect();
         options.onRetry?.(error as KvorumError);

@@ -307,9 +307,8 @@ export class KvorumClient extends Commands {
     let command = 'KV.SCAN';
     do {
       const page = await send(command, cursor).catch((error) => {
-        const isRefused = hasCode(error, 'BAD_OPTION') || hasCode(error, 'NOT_PERMITTED');
-        if (!isRefused || command === 'SCAN') throw error;
-        // Falls back to SCAN for a node of an earlier release, or a user who may only run SCAN.
+        if (!hasCode(error, 'NOT_PERMITTED') || command === 'SCAN') throw error;
+        // The user may be allowed to run only SCAN.
         command = 'SCAN';
         return send(command, cursor);
       });

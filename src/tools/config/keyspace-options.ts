@@ -53,7 +53,6 @@ export function optionsOf(keyspace: Keyspace): KeyspaceOptions {
     ...(keyspace.isActiveActive && { preset: 'active-active' }),
     ...(!keyspace.isLinearizable && eventual),
     partition: keyspace.partition ?? 'auto',
-    // The default is left out, because release 0.2.0 refuses an option that it does not know.
     ...(keyspace.order === 'key' && { order: keyspace.order }),
     ttl: ttlMs === 0 ? 'never' : formatExactly(ttlMs, DURATION_UNITS),
     'siblings-warned': limits.siblingsWarned,

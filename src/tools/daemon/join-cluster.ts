@@ -103,7 +103,6 @@ async function requestUntilJoined(
   { disk, log, onRetry, security }: JoinParts,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
-  // A member of release 0.3.0 refuses this request, because it lacks the parameter `copysets`.
   const query = { release: String(OWN_RELEASE), clusterUuid: uuid, probe: !canStart, inNewPod };
   const path = `/v1/members${queryOf({ ...query, ...(await describeStorage(config, disk)) })}`;
   const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);

@@ -3,7 +3,7 @@
 // `--join` or in the member list.
 
 import { hasCode } from '../../base/errors.ts';
-import { asAddress, asClusterUuid, haveSameOrigin, uuidToBytes } from '../../base/ids.ts';
+import { asAddress, haveSameOrigin } from '../../base/ids.ts';
 import type { TopologyReport } from '../../cluster/node/control/members/member-changes.ts';
 import type { Node } from '../../cluster/node/node.ts';
 import type { Stage } from '../../server/reports/process-view.ts';
@@ -15,8 +15,8 @@ const SEARCH_MS_MAX = 15_000;
 /** The part of `/v1/status` that the search reads. */
 export interface SeedStatus {
   readonly clusterUuid?: string | undefined;
-  readonly self: { readonly id: string; readonly stage: Stage };
-  readonly members: readonly { readonly id: string; readonly peerAddress: string }[];
+  readonly self: { readonly stage: Stage };
+  readonly members: readonly { readonly peerAddress: string }[];
 }
 
 /** The requests to one seed. They reject if it does not respond. */
@@ -59,12 +59,7 @@ async function helpMove({ addressGuard, cluster }: Node, seed: Seed): Promise<vo
     const present = members.map(({ peerAddress }) => ({ peerAddress: asAddress(peerAddress) }));
     addressGuard.move?.addCandidates(present);
     if (self.stage !== 'serving') return;
-    const member = members.find(({ id }) => id === self.id);
     if (own === undefined || clusterUuid === own) addressGuard.move?.confirmSeed();
-    else if (member !== undefined && clusterUuid !== undefined) {
-      const uuid = uuidToBytes(asClusterUuid(clusterUuid));
-      addressGuard.move?.recordBranch(asAddress(member.peerAddress), uuid);
-    }
   } catch (error) {
     // A user may have the right to add nodes without the right to read the status.
     if (!hasCode(error, 'NOT_PERMITTED')) throw error;

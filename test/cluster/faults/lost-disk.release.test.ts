@@ -5,6 +5,7 @@ import { mkdtemp, readdir, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { formatCondition } from '../../../src/cluster/node/conditions/condition.ts';
 import type { StatusPage } from '../../../src/server/http/admin/status-routes.ts';
 import { addressOf, RunningNode } from '../../support/cluster-fixture.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -89,8 +90,9 @@ test('the first node of a cluster loses its disk', async (t) => {
     await untilRejoined();
     const folder = (await readdir(n1.directory)).find((name) => name.startsWith('set-aside-'));
     const setAside = join(n1.directory, folder ?? '');
-    const { warnings = [] } = await statusOf(n1);
-    ok(warnings.some(({ kind, message }) => kind === 'set-aside' && message.includes(setAside)));
+    const { conditions = [] } = await statusOf(n1);
+    const condition = conditions.find(({ kind }) => kind === 'set-aside');
+    ok(condition !== undefined && formatCondition(condition).includes(setAside));
     for (const name of ['.', ...(await readdir(n1.directory, { recursive: true }))]) {
       const status = await stat(join(n1.directory, name)).catch(() => undefined);
       equal((status?.mode ?? 0) & 0o077, 0, `${name} is private`);

@@ -136,10 +136,6 @@ test('a client that does not follow a redirect is served', async (t) => {
     const { clientAddress } = s.route(key).target;
     deepEqual(reply, new ReplyError(`MOVED ${slotOf(Buffer.from(key))} ${clientAddress}`));
   });
-
-  await t.test('at once if it is the TypeScript client of release 0.3.0', async () => {
-    equal(await s.send(await s.connect('KV.CLUSTER', 'READONLY'), write), 'OK');
-  });
 });
 
 test('a node with redirect = "forward" sends no MOVED', async () => {

@@ -22,13 +22,11 @@
 
 import { printable } from '../../../base/byte-text.ts';
 import { ByteReader } from '../../../base/bytes.ts';
-import { isSingleValueType, SINGLE_VALUE_TRAITS } from '../../../base/data-types.ts';
-import { badOption, KvorumError } from '../../../base/errors.ts';
+import { badOption } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Glob } from '../../../base/glob.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { formatRelease } from '../../../base/release.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
@@ -45,7 +43,6 @@ import type { Load } from '../../../dynamo/protocol/messages/page-commands.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import type { WriteRequest } from '../../../dynamo/protocol/request.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
-import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import {
   findInliningObstacle,
   inlineCollection,
@@ -286,17 +283,8 @@ export class Restorer {
     return 'written';
   }
 
-  /**
-   * Throws NOT_UPGRADED if a member could not read the collection, and BAD_OPTION if an
-   * active-active keyspace cannot store it.
-   */
+  /** Throws BAD_OPTION if an active-active keyspace cannot store the collection. */
   #toLoadTask({ extent, keyspace, time }: RestoreRequest, chunk: Chunk): Load {
-    const type = chunk.value?.value.length ? typeOfValue(chunk.value) : undefined;
-    const release = isSingleValueType(type) ? SINGLE_VALUE_TRAITS[type].release : undefined;
-    if (release !== undefined && !this.#view.hasRelease(release)) {
-      const why = `the backup has a key of the type ${type}, which needs ${formatRelease(release)}`;
-      throw new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
-    }
     const stored = this.#view.keyspace(keyspace).isActiveActive ? inlineChunk(chunk) : chunk;
     return { kind: 'load', chunk: stored, time, keepsValue: extent === 'missing' };
   }

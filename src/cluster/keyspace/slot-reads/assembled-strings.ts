@@ -1,5 +1,5 @@
 // Makes paged strings whole, for a backup without a snapshot. The chunks of such a backup have only
-// the newest value of a key, and release 0.2.0 would restore a head that it cannot read.
+// the newest value of a key.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';

@@ -1,5 +1,5 @@
 // Puts the bytes of paged strings into a portion of an export. Merge functions and siblings need
-// whole values, and so does the command line of 0.2.0.
+// whole values.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';

@@ -125,7 +125,7 @@ export class AddressGuard {
   }
 
   /** The move of this node, until it is admitted. */
-  get move(): Pick<OwnMove, 'addCandidates' | 'confirmSeed' | 'recordBranch'> | undefined {
+  get move(): Pick<OwnMove, 'addCandidates' | 'confirmSeed'> | undefined {
     return this.#move;
   }
 
@@ -523,8 +523,7 @@ export class AddressGuard {
       sender: map.selfNumber,
       release: map.releases.own,
     };
-    const clusterUuid = parts.isQuestion && this.#move ? this.#move.uuidFor(to) : identity.bytes;
-    writeHeader(w, { ...sender, epoch: 0, clusterUuid, suffix });
+    writeHeader(w, { ...sender, epoch: 0, clusterUuid: identity.bytes, suffix });
     send(to, w.view());
   }
 }

@@ -84,8 +84,6 @@ export class OwnMove {
   readonly #movers = new Map<number, HeardMover>();
   /** The addresses of processes with a descendant of this node's UUID, which they may replace. */
   readonly #descendants = new Set<Address>();
-  /** The UUIDs of the seeds that serve in other branches, by peer address. */
-  readonly #seedBranches = new Map<Address, Buffer>();
   #originalAt: Address | undefined;
   #hasUnknownSeeds: boolean;
   #isMajorityMoving = false;
@@ -151,16 +149,6 @@ export class OwnMove {
   confirmSeed(): void {
     this.#hasUnknownSeeds = false;
     this.#placement = undefined;
-  }
-
-  /** Records that a seed serves in another branch of this node's cluster. */
-  recordBranch(peerAddress: Address, uuid: Buffer): void {
-    this.#seedBranches.set(peerAddress, uuid);
-  }
-
-  /** The UUID for a question. Release 0.5.0 answers only its own UUID and the parent of that. */
-  uuidFor(address: Address): Buffer | undefined {
-    return this.#seedBranches.get(address) ?? this.#identity.bytes;
   }
 
   recordFailure(address: Address): void {

@@ -3,7 +3,7 @@
 // frame's header.
 //
 //   u8 1 │ u8 is a question │ u8 standing │ u32 process │ u8 has diverged │ bytes parent UUID
-//   varint count │ member* │ u8 expects the receiver, which release 0.5.0 neither writes nor reads
+//   varint count │ member* │ u8 expects the receiver
 //   member   u32 node number │ text peer address │ u8 is up │ varint run │ varint sequence
 
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
@@ -82,7 +82,7 @@ export function decodeIntroduction(suffix: Buffer): Introduction | undefined {
   const uuid = r.bytes();
   const parent = uuid.length === UUID_BYTES ? Buffer.from(uuid) : undefined;
   const members = readMany(r, readMember);
-  const expectsReceiver = r.left > 0 && r.u8() === 1;
+  const expectsReceiver = r.u8() === 1;
   return { isQuestion, standing, process, hasDiverged, expectsReceiver, parent, members };
 }
 

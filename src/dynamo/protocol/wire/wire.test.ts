@@ -159,11 +159,6 @@ test('an introduction travels in the header, before the messages', () => {
   deepEqual([header.clusterUuid, messages], [HEADER.clusterUuid, MESSAGES]);
 });
 
-test('an introduction of release 5 ends after its members', () => {
-  const bytes = encodeIntroduction(INTRODUCTION).subarray(0, -1);
-  deepEqual(decodeIntroduction(bytes), { ...INTRODUCTION, expectsReceiver: false });
-});
-
 test('the relay and the relayed request have the bytes of their examples', () => {
   const request = { ...COPY, object: Buffer.from('any') };
   const relay: Message = { kind: 'relay', requestId: 258, targets: [9], request };

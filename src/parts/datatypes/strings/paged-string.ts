@@ -397,9 +397,3 @@ function pageOf(chunk: number): PageNumber {
 function isIndexPage(page: PageNumber): boolean {
   return page % (CHUNKS_PER_INDEX + 1) === 1;
 }
-
-/** The error of a restore that meets a paged string while a node runs release 0.2.0. */
-export function pagedStringError(): KvorumError {
-  const why = 'the backup has a large string in a format that a node of 0.2.0 cannot read';
-  return new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
-}

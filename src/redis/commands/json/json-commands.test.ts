@@ -377,18 +377,3 @@ test('transactions and scripts see their own writes', () =>
     ['EXEC', ['2', "-ERR Path '$.n' does not exist or not a bool", '{"n":2}']],
     ["EVAL redis.call('JSON.DEL',KEYS[1]);return(redis.call('JSON.GET',KEYS[1])) 1 k", null],
   ));
-
-test('no document is stored until all members run the release that reads it', async (t) => {
-  await check('1');
-  const dump = (await client.run('DUMP k')) as Buffer;
-  t.mock.method(store.servers, 'hasRelease', (release: number) => release < 6);
-  const refusal = /needs release 0\.6\.0 on all nodes.*NOT_UPGRADED/;
-  match(String(await send('JSON.SET', 'new', '$', '1')), refusal);
-  match(String(await send('RESTORE', 'new', '0', dump)), refusal);
-  const script = "return redis.call('JSON.SET', KEYS[1], '$', 1)";
-  match(String(await send('EVAL', script, '1', 'new')), refusal);
-  await send('MULTI');
-  match(String(await send('JSON.MSET', 'new', '$', '1')), refusal);
-  match(String(await send('EXEC')), /^-EXECABORT/);
-  equal(await send('EXISTS', 'new'), 0);
-});

@@ -1,7 +1,6 @@
 // The commands of JSON documents, which Redis 8 has in its module ReJSON. datatypes/json/ has the
 // values and the paths.
 
-import { SINGLE_VALUE_TRAITS } from '../../../base/data-types.ts';
 import { mayHaveFilter } from '../../../parts/datatypes/json/path-parser.ts';
 import { commandGroup, NO_KEYS } from '../command.ts';
 import { MANY_ARGUMENTS_MAX } from '../command-size.ts';
@@ -33,10 +32,8 @@ import {
 } from './reads.ts';
 import { clearValues, deleteValues, mergeValue, setMany, setValue } from './writes.ts';
 
-const { release } = SINGLE_VALUE_TRAITS.json;
-const ONE_DOCUMENT: RowTraits = { ...ONE_KEY_ON_LEADER, release, argumentsMax: MANY_ARGUMENTS_MAX };
+const ONE_DOCUMENT: RowTraits = { ...ONE_KEY_ON_LEADER, argumentsMax: MANY_ARGUMENTS_MAX };
 const ADDITION: RowTraits = { ...ONE_DOCUMENT, onlyAdds: true };
-const MANY_DOCUMENTS: RowTraits = { ...KEYS_ON_LEADER, release };
 
 /**
  * Makes a write need the right to read if a path has a filter, because its reply then tells whether
@@ -85,7 +82,7 @@ export const JSON_COMMANDS = commandGroup('json', [
     ...ASSIGNMENT,
     name: 'json.mset',
     keys: readingWithFilter(allKeys('RW update', 3)),
-    traits: MANY_DOCUMENTS,
+    traits: KEYS_ON_LEADER,
     syntax: 'key path value [key path value ...]',
     summary: 'Sets values in several documents atomically.',
     since: '2.6.0',
@@ -111,7 +108,7 @@ export const JSON_COMMANDS = commandGroup('json', [
     name: 'json.mget',
     arity: -3,
     keys: { ...allKeys('RO access'), last: -2 },
-    traits: MANY_DOCUMENTS,
+    traits: KEYS_ON_LEADER,
     syntax: 'key [key ...] path',
     summary: 'Returns the values at a path of several documents.',
     run: onDocuments(getFromMany),

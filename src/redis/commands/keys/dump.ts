@@ -1,10 +1,6 @@
 // DUMP and RESTORE, which need the leader only for collections. transfer.ts has their rows.
 
-import {
-  type CollectionType,
-  isSingleValueType,
-  SINGLE_VALUE_TRAITS,
-} from '../../../base/data-types.ts';
+import type { CollectionType } from '../../../base/data-types.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { LiveValue, Receipt } from '../../../dynamo/protocol/request.ts';
@@ -22,7 +18,6 @@ import {
 import { readRestoredParts } from '../../../parts/rdb/restored-parts.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
-import { checkRelease } from '../access/release-gate.ts';
 import { type Call, withCommand } from '../call.ts';
 import {
   isFailedWrite,
@@ -153,8 +148,6 @@ export async function restore(call: Call): Promise<Reply> {
   const originMs = options.isAbsolute ? environment.timeLeadMs : call.keys.nowMs();
   const expiresAt = ms === 0 ? 0 : Math.min(originMs + ms, Number.MAX_SAFE_INTEGER);
   const type = collectionTypeOfDump(payload);
-  const tooEarly = isSingleValueType(type) && checkRelease(call, SINGLE_VALUE_TRAITS[type].release);
-  if (tooEarly) return tooEarly;
   if (type !== undefined) {
     return onLeader((_, leaderKeys) =>
       restoreCollection(call, leaderKeys, { type, replaces, expiresAt }),

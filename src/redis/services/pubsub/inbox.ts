@@ -93,7 +93,7 @@ export class Inbox implements SourceListener {
       return 0;
     }
     if (this.#isDue(arrived)) return this.#publish(arrived);
-    const publication = isExpiry(arrived) ? this.#expiries.add(arrived) : arrived;
+    const publication = this.#expiries.add(arrived);
     if (publication === undefined) return 0;
     if (this.#isOvertaken(publication)) return 0;
     const count = this.countReceivers(publication);
@@ -147,7 +147,7 @@ export class Inbox implements SourceListener {
     for (const keyRank of ranks) {
       const successor = this.#delivered.findSuccessor(keyRank, nowMs);
       if (successor === undefined) continue;
-      if (isExpiry(publication)) {
+      if (publication.expiry !== undefined) {
         // After a confirmation, the reporter has merely missed the write that came in time.
         if (successor === 'uncertain') this.#reportLate(publication);
         return true;
@@ -222,10 +222,6 @@ export class Inbox implements SourceListener {
     this.#sources.checkMembership();
     return this.#dependencies.channels.publish(message.scope, message.channel, message.text);
   }
-}
-
-function isExpiry({ connection, ranks }: Publication): boolean {
-  return connection === NO_CONNECTION && ranks[0]?.rank.isRead === true;
 }
 
 function sizeOf({ message, ranks }: Publication): number {

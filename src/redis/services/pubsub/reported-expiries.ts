@@ -7,7 +7,7 @@ import type { Clock } from '../../../base/host/host.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import { compareRanks } from '../../../dynamo/causality/rank.ts';
 import { type KeyRank, slotIdOf } from '../../commands/key-rank.ts';
-import type { Publication } from './publication.ts';
+import type { ExpiryReport, Publication } from './publication.ts';
 
 /** An expiry is remembered for one to two of these periods. */
 export const GENERATION_MS = 60_000;
@@ -46,28 +46,25 @@ export class ReportedExpiries {
     this.#onLoss = onLoss;
   }
 
-  /** Counts a report. Returns the event if this report completes it. */
+  /** Returns the event if this report completes it. Other publications are returned unchanged. */
   add(report: Publication): Publication | undefined {
     const [reported] = report.ranks;
-    if (reported === undefined) return report;
+    const { expiry } = report;
+    if (reported === undefined || expiry === undefined) return report;
     const { expiries } = this.#dependencies.servers;
     const slotId = slotIdOf(reported.keyId);
-    if (report.expiry && expiries?.countsReportOf(slotId, report.expiry.reporter) === false) {
-      return undefined;
-    }
+    if (expiries?.countsReportOf(slotId, expiry.reporter) === false) return undefined;
     this.#forgetOldReports();
-    const name = nameOf(report, reported);
+    const name = nameOf(report, reported, expiry);
     if (this.#recent.delivered.has(name) || this.#earlier.delivered.has(name)) return undefined;
     const known = this.#recent.tallies.get(name) ?? this.#earlier.tallies.get(name);
     this.#earlier.tallies.delete(name);
     const isLower = known !== undefined && compareRanks(reported.rank, known.expired.rank) < 0;
     const expired = isLower ? known.expired : reported;
-    if (report.expiry !== undefined) {
-      const reporters = [...new Set(known?.reporters).add(report.expiry.reporter)];
-      if (reporters.length < (expiries?.countNeededReports(slotId) ?? 1)) {
-        this.#recent.tallies.set(name, { reporters, expired });
-        return undefined;
-      }
+    const reporters = [...new Set(known?.reporters).add(expiry.reporter)];
+    if (reporters.length < (expiries?.countNeededReports(slotId) ?? 1)) {
+      this.#recent.tallies.set(name, { reporters, expired });
+      return undefined;
     }
     this.#recent.tallies.delete(name);
     this.#recent.delivered.add(name);
@@ -89,12 +86,8 @@ function beginGeneration(sinceMs: number): Generation {
   return { tallies: new Map(), delivered: new Set(), sinceMs };
 }
 
-/**
- * Returns a hash of the message and the time of the expiry. A report in the form of 0.5.0 lacks
- * that time, so the time of the expired write stands for it.
- */
-function nameOf({ expiry, message }: Publication, { keyId, rank }: KeyRank): number {
+/** Returns a hash of the message, the key and the time of the expiry. */
+function nameOf({ message }: Publication, { keyId }: KeyRank, expiry: ExpiryReport): number {
   const checksum = message === undefined ? 0 : crc32(message.text, crc32(message.channel));
-  const time = expiry?.expiredAtMs ?? rank.time % (NAME_FACTOR - 1);
-  return checksum * NAME_FACTOR + (((keyId % NAME_FACTOR) + time) % NAME_FACTOR);
+  return checksum * NAME_FACTOR + (((keyId % NAME_FACTOR) + expiry.expiredAtMs) % NAME_FACTOR);
 }

@@ -15,7 +15,7 @@ export function largeCommandsCard(cluster: Cluster, only?: string): Child {
   const rows = cluster.nodes
     .filter(({ name }) => only === undefined || name === only)
     .flatMap(
-      ({ name, report }) => report?.largeCommands?.map((each) => ({ ...each, node: name })) ?? [],
+      ({ name, report }) => report?.largeCommands.map((each) => ({ ...each, node: name })) ?? [],
     );
   if (rows.length === 0) return null;
   return card(
@@ -38,7 +38,7 @@ export function largeCommandsCard(cluster: Cluster, only?: string): Child {
 export function transactionsCard(cluster: Cluster, only?: string): Child {
   const rows = cluster.nodes
     .filter(({ name }) => only === undefined || name === only)
-    .flatMap(({ name, report }) => (report?.acrossGroups ? { ...report.acrossGroups, name } : []))
+    .flatMap(({ name, report }) => (report ? { ...report.acrossGroups, name } : []))
     .filter(({ committed, conflicts, open }) => committed + conflicts + open > 0);
   if (rows.length === 0) return null;
   return card(

@@ -163,7 +163,7 @@ function memberFacts(member: Member, report: NodeReport | undefined, processes: 
     ['HTTP address', code(member.httpAddress)],
     ['Location', `${member.dataCenter} · rack ${member.rack} · host ${member.host}`],
     ['Share', String(member.capacity)],
-    ['Slots held of keyspace 0', report?.slotsHeld?.toLocaleString('en')],
+    ['Slots held of keyspace 0', report?.slotsHeld.toLocaleString('en')],
     ['Slots owned in a spread keyspace', formatCount(member.slots)],
     ['Replica groups led', report && formatCount(report.groupsLed)],
   ]);
@@ -182,14 +182,14 @@ function storageFacts({
   return facts([
     ['Tables', formatSize(tableBytes)],
     ['Large values', formatSize(valueFileBytes)],
-    ['Dead data in these files', deadBytes === undefined ? undefined : formatSize(deadBytes)],
+    ['Dead data in these files', formatSize(deadBytes)],
     ['Commit log', formatSize(logBytes)],
-    ['Block cache', cache && formatSize(cache.bytes)],
+    ['Block cache', formatSize(cache.bytes)],
     [
       'Cache hits, last minute',
-      cache && (cache.hitPercent === undefined ? 'No lookups' : formatPercent(cache.hitPercent)),
+      cache.hitPercent === undefined ? 'No lookups' : formatPercent(cache.hitPercent),
     ],
-    ['Reads from disk, last minute', cache && `${formatCount(cache.diskReads ?? 0)} / s`],
+    ['Reads from disk, last minute', `${formatCount(cache.diskReads)} / s`],
     ['Keyspaces with data', formatCount(keyspaces.length)],
     [
       'Whole file system',

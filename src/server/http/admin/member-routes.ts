@@ -3,7 +3,6 @@
 
 import Type from 'typebox';
 import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../../base/ids.ts';
-import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
 import type {
   ChangeOutcome,
   Confirmation,
@@ -89,7 +88,7 @@ export const MEMBER_ROUTES = [
     // These are query parameters because earlier releases reject unknown body fields.
     query: Type.Object({
       clusterUuid: optional(text('As recorded in the data directory.')),
-      release: optional(integer('The release of the node: 4 stands for 0.4.0.')),
+      release: optional(integer('The release of the node: 6 stands for 0.6.0.')),
       inNewPod: optional(boolean('Add the node even if it has left with this data directory.')),
       probe: optional(boolean('Add the node only if it responds at its peer address.')),
       ...JoinDiskQuery,
@@ -98,16 +97,13 @@ export const MEMBER_ROUTES = [
     returns: ['The node is a member. The request is idempotent.', JoinResponse],
     problems: FAILURES,
     isVerbatim: true,
-    async run({ view, node, body, query, request: { headers } }) {
+    async run({ view, node, body, query }) {
       if (view.stage() === 'suspended') throw notReady('suspended');
       const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
-      // Nodes send no User-Agent, unlike the scripts that use this route.
-      const isNode = headers['user-agent'] === undefined;
-      const release = query.release ?? (isNode ? UNNUMBERED_RELEASE : undefined);
       const request = {
         ...parseJoinRequest(body),
         clusterUuid: uuid,
-        release,
+        release: query.release,
         inNewPod: query.inNewPod,
         storage: parseStorage(query),
       };
@@ -168,8 +164,7 @@ export const MEMBER_ROUTES = [
   route('POST /v1/copysets', {
     id: 'placeInCopysets',
     summary: 'Migrate the slots so that they form few replica groups',
-    description:
-      'Requests cost less afterwards, but data may have to move. All nodes must be upgraded.',
+    description: 'Requests cost less afterwards, but data may have to move.',
     query: ForceQuery,
     returns: ['Slots migrate, unless that would not reduce the groups.', TopologyResponse],
     ...MIGRATES,

@@ -191,7 +191,6 @@ export function activityRoutes(reporter: Reporter): Route[] {
     route('POST /v1/backups', {
       id: 'recordBackup',
       summary: 'Report a finished backup, as `kvorum backup` does',
-      // The consumer is not in the body, where a node of release 0.2.0 would reject it.
       query: Type.Object({
         consumer: Type.Optional(
           Type.String({ maxLength: 64, description: 'The consumer of the location.' }),

@@ -58,7 +58,7 @@ export const SNAPSHOT_ROUTES = [
     }),
     status: 201,
     returns: ['The snapshot.', SnapshotResponse],
-    problems: { ...NO_KEYSPACE, 409: 'A node runs a release without snapshots.' },
+    problems: NO_KEYSPACE,
     async run({ node, query, view }) {
       const taken = await node.snapshots.take(query.keyspace);
       const { baseAtMs = 0, consumer } = query;
@@ -174,7 +174,6 @@ export const BACKUP_CONSUMER_ROUTES = [
       retentionMs: Type.Integer({ minimum: 1, maximum: RETENTION_MS_MAX }),
     }),
     returns: ['The consumer.', Type.Object({ name: text(), id: integer() })],
-    problems: { 409: 'A node runs a release without the change feed.' },
     async run({ node, body, request }) {
       const { consumers } = node.feed;
       // Any administrator may continue the backups of a location.

@@ -1,12 +1,7 @@
 // Routes for probes, scrapers and `kvorum status`. Probes and metrics work while the node starts.
 
 import Type from 'typebox';
-import {
-  formatCondition,
-  type HealthCondition,
-  judgeHealth,
-  severityOf,
-} from '../../../cluster/node/conditions/condition.ts';
+import { judgeHealth, severityOf } from '../../../cluster/node/conditions/condition.ts';
 import { reportExtents } from '../../../cluster/node/served-requests.ts';
 import { exactObject, optional, text } from '../../api/schema.ts';
 import { HealthResponse, ReadinessResponse, StatusResponse } from '../../api/status.ts';
@@ -89,7 +84,6 @@ async function statusPage(node: RunningNode, view: NodeView) {
     ...reportExtents(served),
     verdict: judgeHealth(conditions, served),
     conditions: conditions.map((each) => ({ ...each, severity: severityOf(each) })),
-    warnings: conditions.flatMap(convertToWarning),
     members: status.members,
     dataCenters: dataCenters.length === 0 ? undefined : dataCenters,
     owners: status.owners.map(
@@ -104,17 +98,4 @@ async function statusPage(node: RunningNode, view: NodeView) {
     scale: node.scale,
     consumers: withLocations(consumers, view.backups),
   };
-}
-
-/** The kinds that programs of release 0.4.0 know by another name. */
-const EARLIER_KINDS: Partial<Record<HealthCondition['kind'], string>> = {
-  certificate: 'security',
-  down: 'unreachable',
-};
-
-function convertToWarning(condition: HealthCondition) {
-  const { kind, name } = condition;
-  // These programs take every unknown kind for a fault.
-  if (kind === 'repaired-damage') return [];
-  return [{ kind: EARLIER_KINDS[kind] ?? kind, name, message: formatCondition(condition) }];
 }

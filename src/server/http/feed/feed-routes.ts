@@ -49,7 +49,6 @@ export const FEED_ROUTES = [
     problems: {
       ...NO_KEYSPACE,
       403: 'The user lacks a right, such as the read command for the type of the next key.',
-      409: 'A member runs a release without the change feed.',
       410: 'The cursor has expired. Start without a cursor.',
     },
     run({ node, view, keyspace, body, request, reply, shared }) {

@@ -93,8 +93,6 @@ export class Redirects {
     if (!session.isClusterAware && !session.clientDetector.mayBeOutdated) return 'nowhere';
     // Sentinel clients send READONLY to replicas, but do not follow MOVED.
     if (server.redirect !== 'auto' || session.role !== 'master') return 'nowhere';
-    // Up to release 0.3.0, the TypeScript client does not end a redirect that it cannot follow.
-    if (session.isKvorumClient && !session.acceptsRedirect) return 'nowhere';
     if (isIoredis(session.libraryName)) return 'whole-pipeline';
     if (isGlide(session.libraryName)) return 'lone-command';
     return session.isClusterAware || this.#isRedisPy ? 'anywhere' : 'lone-command';

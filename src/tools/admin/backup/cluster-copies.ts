@@ -1,6 +1,7 @@
 // The CLI's client for the backup routes of the HTTP API. Any node can serve them, so a failed
 // request is retried on the next node. A backup thus survives the restart or loss of a node.
 
+import { fetchStatus } from '../cluster-status.ts';
 import type { IncomingMessage } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -15,7 +16,6 @@ import {
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { pagedStringError } from '../../../parts/datatypes/strings/paged-string.ts';
 import type { ChangeResponse } from '../../../server/api/keyspaces.ts';
 import type {
   RestoreSurveyResponse,
@@ -26,20 +26,12 @@ import type {
   Definitions,
   ExistingPolicy,
 } from '../../../server/api/maintenance.ts';
+import type { TopologyResponse } from '../../../server/api/members.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
-import {
-  fetchJson,
-  type HttpFlags,
-  keyspacePath,
-  type Method,
-  openResponse,
-  queryOf,
-  requestJson,
-  resolveHttpUrl,
-} from '../http-request.ts';
+import { type HttpFlags, keyspacePath, type Method, openResponse, queryOf, requestJson, resolveHttpUrl } from '../http-request.ts';
 import { addressOf, tlsFor, withProtocol } from '../node-urls.ts';
 import { ReusedConnections } from '../reused-connections.ts';
 import { readBody } from './read-body.ts';
@@ -76,8 +68,6 @@ export type RestoreOptions = {
   readonly time: string;
   readonly match?: string | undefined;
   readonly dryRun?: boolean | undefined;
-  /** Whether the portion has the head of a paged string. */
-  readonly hasPagedString?: boolean | undefined;
 };
 
 type KeyPage = { readonly keys: readonly unknown[]; readonly next: string | null };
@@ -120,9 +110,9 @@ export class ClusterCopies {
     this.#connections = new ReusedConnections(timeoutMs);
   }
 
-  /** Discovers the cluster's members. Rejects like fetchJson(). */
+  /** Discovers the cluster's members. Rejects like fetchStatus(). */
   static async open(flags: HttpFlags): Promise<ClusterCopies> {
-    const status = await fetchJson<StatusPage>(flags, '/v1/status');
+    const status = await fetchStatus(flags);
     return ClusterCopies.#fromStatus(
       status,
       await resolveHttpUrl(flags),
@@ -158,10 +148,8 @@ export class ClusterCopies {
   async readRelease(): Promise<number> {
     // A new cluster records its release only with its first decision.
     for (const endMs = performance.now() + FIRST_DECISION_MS; ; await sleep(PAUSE_MS)) {
-      const { release } = await this.#json<{ release?: number }>('GET', '/v1/topology');
-      if (release !== UNNUMBERED_RELEASE || performance.now() > endMs) {
-        return release ?? UNNUMBERED_RELEASE;
-      }
+      const { release } = await this.#json<TopologyResponse>('GET', '/v1/topology');
+      if (release !== UNNUMBERED_RELEASE || performance.now() > endMs) return release;
     }
   }
 
@@ -248,30 +236,9 @@ export class ClusterCopies {
     return true;
   }
 
-  /** Restores a portion. Rejects with NOT_UPGRADED if the node is too old for it or an option. */
-  async restore(keyspace: string, options: RestoreOptions, parts: Buffer): Promise<RestoreCounts> {
-    const { hasPagedString, ...query } = options;
-    // A node of 0.2.0 would store a head that it cannot read, but rejects any value of `dryRun`.
-    const dryRun = hasPagedString && !query.dryRun ? 'false' : query.dryRun;
-    const path = `${keyspacePath(keyspace)}/copies${queryOf({ ...query, dryRun })}`;
-    try {
-      return await this.#json('POST', path, parts);
-    } catch (error) {
-      // Every release that can share a cluster with this release rejects unknown parameters.
-      const isUnknown = error instanceof KvorumError && error.message.includes('unknown parameter');
-      if (!isUnknown) throw error;
-      throw hasPagedString ? pagedStringError() : missingOptionsError();
-    }
-  }
-
-  /**
-   * Rejects with NOT_UPGRADED unless the node knows `match` and `dryRun`. The request has no keys,
-   * so it is harmless even for an early build of 0.1.0, which ignores unknown parameters.
-   */
-  async requireRestoreOptions(keyspace: string, match: string | undefined): Promise<void> {
-    const options = { extent: 'missing', time: '1', match, dryRun: true } as const;
-    const response = await this.restore(keyspace, options, Buffer.alloc(0));
-    if (!('dryRun' in response)) throw missingOptionsError();
+  /** Restores a portion. */
+  restore(keyspace: string, options: RestoreOptions, parts: Buffer): Promise<RestoreCounts> {
+    return this.#json('POST', `${keyspacePath(keyspace)}/copies${queryOf(options)}`, parts);
   }
 
   /** Rejects with UNREACHABLE if the URL leads to another cluster. The user has named URL 0. */
@@ -328,12 +295,6 @@ export class ClusterCopies {
       }
     }
   }
-}
-
-function missingOptionsError(): KvorumError {
-  const why = 'the node runs an earlier release, which cannot restore with --dry-run or --match';
-  const fix = 'That node has changed nothing. Upgrade it, or name an upgraded node with --url.';
-  return new KvorumError('NOT_UPGRADED', why, fix);
 }
 
 /** Whether the node runs an earlier release, which lacks the route of the request. */

@@ -104,12 +104,9 @@ function listUnusedKeyspaces({ definitions, keyspaces }: Manifest): SavedKeyspac
  * if a keyspace has keys, would lose siblings, or cannot store a collection.
  */
 export async function planRestore(request: RestoreRequest): Promise<RestorePlan> {
-  const { cluster, extent, isDryRun, manifest, match, store } = request;
+  const { cluster, extent, manifest, match, store } = request;
   const glob = match === undefined ? undefined : parseClientGlob(Buffer.from(match));
   const current = await cluster.keyspaces();
-  if (isDryRun || match !== undefined) {
-    await cluster.requireRestoreOptions((current[0] as ClusterKeyspace).name, match);
-  }
   const files = manifest.files.map(({ name }) => name);
   const selection = { request, glob, slots: await SavedSlots.read(store, files) };
   const { chosen, steps } = await chooseKeyspaces(selection, current);

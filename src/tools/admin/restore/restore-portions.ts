@@ -13,7 +13,6 @@ import {
   prepareForRestore,
   readChunk,
 } from '../../../cluster/node/backup-format.ts';
-import { isPagedString } from '../../../parts/datatypes/envelope.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
 import { LayerReader } from '../backup/layer-reader.ts';
 import type { SlotLayers } from '../backup/saved-slots.ts';
@@ -40,7 +39,6 @@ export interface RestorePortion {
   readonly isContinuation: boolean;
   /** Number of slots that end in the portion. */
   readonly slotCount: number;
-  readonly hasPagedString: boolean;
 }
 
 /** Yields the portions for these ascending slots. A slot that the backup lacks is sent as empty. */
@@ -52,25 +50,19 @@ export async function* readRestorePortions(
   const w = new ByteWriter();
   let isContinuation = false;
   let slotCount = 0;
-  let hasPagedString = false;
   for (const slot of slots) {
     for await (const part of readSlot(contents, reader, slot)) {
       writePart(w, part);
-      if (part.isChunk) {
-        const { isFirst, value } = readChunk(new ByteReader(part.items));
-        isContinuation ||= !isFirst;
-        hasPagedString ||= value !== undefined && isPagedString(value);
-      }
+      if (part.isChunk) isContinuation ||= !readChunk(new ByteReader(part.items)).isFirst;
       if (part.isLast) slotCount += 1;
       if (w.length < PORTION_BYTES && slotCount < SLOTS_PER_PORTION) continue;
-      yield { parts: w.copy(), isContinuation, slotCount, hasPagedString };
+      yield { parts: w.copy(), isContinuation, slotCount };
       w.clear();
       isContinuation = false;
       slotCount = 0;
-      hasPagedString = false;
     }
   }
-  if (w.length > 0) yield { parts: w.view(), isContinuation, slotCount, hasPagedString };
+  if (w.length > 0) yield { parts: w.view(), isContinuation, slotCount };
 }
 
 /** Yields the parts of a slot as a node restores them, with the pages of collections in chunks. */

@@ -240,8 +240,8 @@ async function compareSlots(
     ...keyspace,
     differing: slots.filter((slot) => (extent === 'all' || isSaved(slot)) && !isUnchanged(slot)),
     unchanged: slots.filter((slot) => isSaved(slot) && isUnchanged(slot)),
-    restorePortion: ({ hasPagedString, parts }, overrides) => {
-      const options = { extent, time, match, dryRun: isDryRun, hasPagedString, ...overrides };
+    restorePortion: ({ parts }, overrides) => {
+      const options = { extent, time, match, dryRun: isDryRun, ...overrides };
       return cluster.restore(name, options, parts);
     },
   };

@@ -3,7 +3,8 @@
 import type { Command } from 'commander';
 import { formatCondition } from '../../../cluster/node/conditions/condition.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
-import { fetchJson, type HttpFlags } from '../../admin/http-request.ts';
+import { fetchStatus } from '../../admin/cluster-status.ts';
+import type { HttpFlags } from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
@@ -29,14 +30,14 @@ export function defineList(parent: Command): void {
   addHttpOptions(command)
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
-      const page = await fetchJson<StatusPage>(flags, '/v1/status');
+      const page = await fetchStatus(flags);
       printOutput(flags, listDataCenterRows(page), (rows) => {
         return adaptCommands([...dataCenterLines(rows), ...listConditions(page)].join('\n'));
       });
     });
 }
 
-function listConditions({ conditions = [] }: Partial<StatusPage>): string[] {
+function listConditions({ conditions }: StatusPage): string[] {
   return conditions
     .filter(({ kind }) => kind === 'data-center-away' || kind === 'data-center-lag')
     .map(formatCondition);

@@ -125,8 +125,7 @@ function formatState({ state, health, outage }: MemberRow): string {
     left: `stopped${since}`,
     unheard: 'not seen yet',
   }[health.state];
-  // A node of release 0.4.0 reports no faults except a full disk.
-  const fault = health.fault ?? (health.isDiskFull ? 'disk-full' : '');
+  const { fault = '' } = health;
   const conditions = {
     joining: state === 'joining',
     standby: state === 'standby',

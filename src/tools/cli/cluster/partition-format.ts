@@ -42,7 +42,7 @@ export function formatPlannedPartitions(reports: readonly PartitionReport[]): st
     });
 }
 
-/** Says which keyspaces would use a new node. A node of release 0.3.0 does not report that. */
+/** Says which keyspaces would use a new node. */
 export function formatUseOfNewNode(node: string, preview: MovePreview): string[] {
   const { keyspacesOnNewNode: used, partitions } = preview;
   if (used === undefined) return [];

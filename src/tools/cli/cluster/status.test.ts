@@ -58,13 +58,13 @@ test('dead data has a column while a node has much of it', () => {
   deepEqual(cellsWith(2 * MB), ['Data on disk|Busy', '100 MB|40%', '100 MB|40%']);
 });
 
-test('reads from disk and large commands are shown, also beside an early build', () => {
-  const earlier = { release: '0.1.0', keys: 5, dataBytes: 0 };
+test('reads from disk and large commands are shown, also beside a node without figures', () => {
+  const sizes = { release: '0.6.0', keys: 5, dataBytes: 0 };
   const cache = { bytes: 1, diskReads: 1_234.4, hitPercent: 87.5 };
   const large = { name: 'SUNION', keyspace: 'default', slot: 7, runningMs: 3_900, waiting: 2 };
   const members = [
-    { ...N1, ...earlier },
-    { ...N1, ...earlier, name: 'n1~2', storedKeys: 9, slotsHeld: 0, cache, largeCommands: [large] },
+    { ...N1, ...sizes },
+    { ...N1, ...sizes, name: 'n1~2', storedKeys: 9, slotsHeld: 0, cache, largeCommands: [large] },
   ];
   deepEqual(
     memberTable(members)
@@ -82,7 +82,6 @@ test('reads from disk and large commands are shown, also beside an early build',
 });
 
 test('the autoscaler has a line only if it is configured', () => {
-  deepEqual(scaleLines({}), []);
   deepEqual(scaleLines({ scale: { nodes: 3, wanted: 3 } }), []);
   const scale = {
     nodes: 3,
@@ -117,20 +116,6 @@ test('the sync line shows when the replicas were last in sync', () => {
   equal(lineOf(7, 0), `${copies} 7 slots differed, some since they were first compared`);
 });
 
-test('a node of an earlier release is not healthy with a bad disk or a missing member', () => {
-  const report = (state: string, n2: Partial<MemberStatus> = {}) => {
-    const members = [N1, { ...N1, name: 'n2', ...n2 }];
-    const served = { isServing: true, reads: 'all', writes: 'all' };
-    const page = { ...served, self: N1, members, warnings: [], engine: { state } };
-    return healthLines(page as unknown as StatusPage).join('\n');
-  };
-  match(report('open'), /Healthy: 2 of 2 nodes up/);
-  match(report('poisoned'), /Degraded: .*the disk of n1 fails/s);
-  const health = { ...N1.health, isDiskFull: true };
-  match(report('open', { health }), /Degraded: .*the disk of n2 is full/s);
-  match(report('open', { isAlive: false }), /Degraded: 1 of 2 nodes up/);
-});
-
 test('the data centers of a node of release 0.6.0 are listed with their nodes alone', () => {
   const west = { ...N1, dataCenter: 'west', isAlive: false };
   const members = [N1, { ...N1, name: 'n1~2' }, { ...west, name: 'n2' }, { ...west, name: 'n3' }];
@@ -146,7 +131,8 @@ test('the headline says so if only plain strings are served', () => {
   const strings = { reads: 'all', writes: 'all' };
   const majority = { reads: 'none', writes: 'none' };
   const served = { isServing: true, reads: 'some', writes: 'some', strings, majority };
-  const page = { ...served, self: N1, members: [N1], verdict: 'degraded', conditions: [] };
+  const health = { verdict: 'degraded', conditions: [], rebuilds: [] };
+  const page = { ...served, ...health, self: N1, members: [N1] };
   match(
     healthLines(page as unknown as StatusPage).join(),
     /up, plain strings are served, but commands that need a majority are refused/,

@@ -5,15 +5,10 @@ import { escapeControls } from '../../../base/byte-text.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
-import {
-  formatCondition,
-  type HealthCondition,
-  judgeHealth,
-  severityOf,
-} from '../../../cluster/node/conditions/condition.ts';
-import { describeReported } from '../../../cluster/node/conditions/reported-conditions.ts';
+import { formatCondition } from '../../../cluster/node/conditions/condition.ts';
 import type { NodesResponse } from '../../../server/api/reports.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
+import { fetchStatus } from '../../admin/cluster-status.ts';
 import { fetchJson, type HttpFlags } from '../../admin/http-request.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
@@ -73,10 +68,7 @@ export function defineStatus(command: Command): void {
   addHttpOptions(command)
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
-      const [status, nodes] = await Promise.all([
-        fetchJson<StatusPage>(flags, '/v1/status'),
-        fetchNodes(flags),
-      ]);
+      const [status, nodes] = await Promise.all([fetchStatus(flags), fetchNodes(flags)]);
       const page = withFigures(status, nodes);
       printOutput(flags, page, () => adaptCommands(formatStatus(page)));
       if (!areAllServed(page)) process.exitCode = EXIT.unhealthy;
@@ -141,8 +133,7 @@ export function machineLines({ members }: Pick<StatusPage, 'members'>): string[]
   ];
 }
 
-/** Returns a line for each consumer of changes. A node of release 0.1.0 reports none. */
-function consumerLines({ consumers = [] }: Partial<StatusPage>): string[] {
+function consumerLines({ consumers }: StatusPage): string[] {
   return consumers.map(({ name, keyspace, location, lagSeconds, retentionSeconds }) => {
     const source = keyspace === null ? 'all keyspaces' : `keyspace ${keyspace}`;
     const target = location === undefined ? '' : `, for ${escapeControls(location)}`;
@@ -154,9 +145,9 @@ function consumerLines({ consumers = [] }: Partial<StatusPage>): string[] {
   });
 }
 
-/** Returns lines on the autoscaler. An early build of 0.1.0 reports no `scale`. */
-export function scaleLines({ scale }: Partial<Pick<StatusPage, 'scale'>>): string[] {
-  if (scale?.range === undefined) return [];
+/** Returns lines on the autoscaler, if it is configured. */
+export function scaleLines({ scale }: Pick<StatusPage, 'scale'>): string[] {
+  if (scale.range === undefined) return [];
   const { nodes, wanted, range, why = 'no decision is known yet', problem } = scale;
   const target = wanted === nodes ? `stays at ${nodes}` : `goes from ${nodes} to ${wanted}`;
   const line = `Autoscaling within ${range.min} to ${range.max} nodes ${target}: ${why}`;
@@ -164,8 +155,7 @@ export function scaleLines({ scale }: Partial<Pick<StatusPage, 'scale'>>): strin
   return [line, styled('yellow', `  machines do not start or stop: ${problem}`, process.stdout)];
 }
 
-/** Returns a line for each node that is rebuilding. Release 0.4.0 reports no `rebuilds`. */
-function rebuildLines({ rebuilds = [] }: Partial<Pick<StatusPage, 'rebuilds'>>): string[] {
+function rebuildLines({ rebuilds }: StatusPage): string[] {
   return rebuilds.map((each) => `Rebuilding ${each.node}: ${listTransferFigures(each).join(', ')}`);
 }
 
@@ -209,8 +199,7 @@ const VERDICT_TITLES = { healthy: 'Healthy', degraded: 'Degraded', unhealthy: 'U
 const COLORS = { critical: 'red', warning: 'yellow', note: 'yellow' } as const;
 
 export function healthLines(page: StatusPage): string[] {
-  const { members } = page;
-  const { conditions, verdict } = readHealth(page);
+  const { conditions, members, verdict } = page;
   const up = members.filter(({ isAlive }) => isAlive).length;
   const isOwnView = members.some(({ outage }) => outage?.state === 'unreachable');
   const state = isOwnView ? `reachable from ${page.self.name}` : 'up';
@@ -226,34 +215,10 @@ export function healthLines(page: StatusPage): string[] {
     styled(verdict === 'healthy' ? 'green' : faultColor, headline, process.stdout),
     ...migrationLines(page),
     ...rebuildLines(page),
-    ...conditions.map(({ message, severity }) => {
-      return styled(COLORS[severity], `  ${message}`, process.stdout);
+    ...conditions.map((each) => {
+      return styled(COLORS[each.severity], `  ${formatCondition(each)}`, process.stdout);
     }),
   ];
-}
-
-function readHealth(page: StatusPage) {
-  if (page.conditions === undefined) return readEarlierHealth(page);
-  const conditions = page.conditions.map((each) => ({ ...each, message: formatCondition(each) }));
-  return { conditions, verdict: page.verdict };
-}
-
-/**
- * A node of release 0.4.0 or earlier reports only warnings, whose kinds are all known here. They
- * leave out full and failed disks, and those of some releases leave out members that are down.
- */
-function readEarlierHealth(page: StatusPage) {
-  const { engine, members, self, warnings } = page;
-  const full = members.filter(({ health, isAlive }) => isAlive && health.isDiskFull);
-  const faults = full.map(({ name }) => describeReported('disk-full', name));
-  if (engine.state === 'poisoned') faults.push(describeReported('disk-failing', self.name));
-  const conditions = [
-    ...faults.map((fault) => ({ kind: fault.kind, message: formatCondition(fault) })),
-    ...warnings.map(({ kind, message }) => ({ kind: kind as HealthCondition['kind'], message })),
-  ].map((each) => ({ ...each, severity: severityOf(each) }));
-  const verdict = judgeHealth(conditions, page);
-  const isAnyDown = members.some(({ isAlive }) => !isAlive);
-  return { conditions, verdict: verdict === 'healthy' && isAnyDown ? 'degraded' : verdict };
 }
 
 const SERVED = { all: 'are served', some: 'of some slots are refused', none: 'are refused' };

@@ -1,17 +1,16 @@
-// Tests the restore of a type that an earlier release cannot read.
+// Tests the restore of a type that is one value, and a key of a type that a node does not know.
 
-import { equal, match, rejects } from 'node:assert/strict';
+import { equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { COLLECTION_TYPES, type CollectionType } from '../../../../../src/base/data-types.ts';
 import { withCollections } from '../../../../../src/cluster/keyspace/slot-reads/collection-parts.ts';
-import { ClusterMap } from '../../../../../src/cluster/node/cluster-map.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
 import { slotOf } from '../../../../../src/dynamo/ring/slot.ts';
 import { LATEST } from '../../../../cluster/cluster.ts';
 import { PageScenario } from '../../../../scenarios/test-page-scenario.ts';
 
 for (const length of [10, 10_000]) {
-  test(`a document of ${length} bytes is restored only after the upgrade`, async (t) => {
+  test(`a document of ${length} bytes is restored`, async () => {
     const scenario = await PageScenario.begin(3);
     const { cluster, world } = scenario;
     const { backup } = cluster.node('n1') as Node;
@@ -24,19 +23,7 @@ for (const length of [10, 10_000]) {
     await scenario.send('n2', 'DEL', 'key');
     await world.runFor(10);
     const { time } = await world.settle(backup.survey(LATEST));
-    const restore = () => {
-      return world.settle(backup.restore({ keyspace: LATEST, extent: 'all', time, parts }));
-    };
-
-    const mixed = t.mock.method(
-      ClusterMap.prototype,
-      'hasRelease',
-      (release: number) => release < 6,
-    );
-    await rejects(restore(), { code: 'NOT_UPGRADED' });
-    equal(await scenario.send('n2', 'EXISTS', 'key'), 0);
-    mixed.mock.restore();
-    await restore();
+    await world.settle(backup.restore({ keyspace: LATEST, extent: 'all', time, parts }));
     equal(await scenario.send('n3', 'JSON.GET', 'key'), text);
   });
 }
