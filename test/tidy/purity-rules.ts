@@ -56,6 +56,7 @@ const PURE: readonly string[] = [
   'src/log/leader/leadership/batch-size.ts',
   'src/log/leader/check/check-quorum.ts',
   'src/base/lists/bisect.ts',
+  'src/base/lists/sums.ts',
   'src/base/lists/short-lists.ts',
   'src/log/leader/write-set/object-size.ts',
   'src/log/leader/write-set/undo-log.ts',

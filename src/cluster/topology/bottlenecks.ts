@@ -7,6 +7,7 @@
 //   one busy node   it is overloaded, but the cluster as a whole is not
 //   waiting nodes   they reject requests although they have processor time to spare
 
+import { sumOf } from '../../base/lists/sums.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { HOME_NODE_MEMBERS_MAX } from '../../dynamo/ring/slot.ts';
 import {
@@ -16,7 +17,6 @@ import {
   meanOf,
   type Overload,
   rejectsForProcessorTime,
-  sumOf,
   type Trend,
   type TrendRules,
   timeUntilLasting,

@@ -5,10 +5,10 @@
 // Nodes on one file system share its free space, so their changes are added up. A disk that ends
 // with less data is never refused, because it can give up slots before it takes any.
 
+import { sumOf } from '../../base/lists/sums.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
 import { moveReserveBytes } from '../../dynamo/protocol/move-reserve.ts';
-import { sumOf } from './load-trend.ts';
 
 /** The file system of a node, and the node's own data on it. */
 export interface NodeDisk {

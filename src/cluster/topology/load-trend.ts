@@ -9,6 +9,7 @@
 // at a tenth of the rate that it can serve.
 
 import { assert } from '../../base/assert.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import type { Load } from '../../dynamo/membership/gossip-message.ts';
 import { type DiskTrend, type MemberDisk, updateDiskTrend } from './disk-trend.ts';
 
@@ -274,10 +275,6 @@ export function utilizationOf(load: Load, requestsMax: number | undefined): numb
 
 function smooth(before: number | undefined, sample: number, weight: number): number {
   return before === undefined ? sample : before + (sample - before) * weight;
-}
-
-export function sumOf<Item>(items: readonly Item[], value: (item: Item) => number): number {
-  return items.reduce((sum, item) => sum + value(item), 0);
 }
 
 export function meanOf<Item>(items: readonly Item[], value: (item: Item) => number): number {

@@ -8,6 +8,7 @@
 //   after    ├── a ──┼─── new ───┼──── c ────┤
 
 import { copyUnpooled } from '../../base/bytes.ts';
+import { bisect } from '../../base/lists/bisect.ts';
 import type { ScanLimits } from '../../parts/storage/engine.ts';
 import type { SlotAt } from '../protocol/addressing.ts';
 import type { NodeEngine } from './node-engine.ts';
@@ -30,14 +31,8 @@ export function subrangeLimits(engine: NodeEngine, { keyspace, slot }: SlotAt): 
 }
 
 function indexOfKey(subranges: readonly Subrange[], key: Buffer): number {
-  let low = 0;
-  let high = subranges.length - 1;
-  while (low < high) {
-    const middle = (low + high + 1) >>> 1;
-    if (key.compare(subranges[middle]?.after as Buffer) > 0) low = middle;
-    else high = middle - 1;
-  }
-  return low;
+  // The first subrange has no lower bound.
+  return bisect(subranges.length - 1, (at) => key.compare(subranges[at + 1]?.after as Buffer) > 0);
 }
 
 export function subrangeOf<T extends Subrange>(subranges: readonly T[], key: Buffer): T {

@@ -7,6 +7,7 @@
 // usually rule it out. Memtables are merged completely. A suspect may be newer or older than any
 // other table, so a scan that reaches one reads everything.
 
+import { bisect } from '../../base/lists/bisect.ts';
 import { ByteSpan } from '../../base/bytes.ts';
 import { type MaybePromise, mapInTurn, someInTurn, thenOrNow } from '../../base/maybe-promise.ts';
 import { type KeyBounds, TableSource } from './scan-merge.ts';
@@ -76,13 +77,7 @@ export function* tablesWithin(run: Run, { from, to }: KeyBounds): Generator<Live
 
 /** Returns the index of the first table whose last key is not before `key`. */
 function firstEndingFrom(run: Run, key: TableKey): number {
-  let low = 0;
-  for (let high = run.length; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if ((run[middle] as LiveTable).info.lastKey.compare(key) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return bisect(run.length, (at) => (run[at] as LiveTable).info.lastKey.compare(key) < 0);
 }
 
 /** Entries whose keys are also in one of the runs `newer` are returned as removals. */

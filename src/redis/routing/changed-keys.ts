@@ -2,6 +2,7 @@
 // the keys of each page of SCAN would take quadratic time if every page examined all of them.
 
 import type { Slot } from '../../base/ids.ts';
+import { bisect } from '../../base/lists/bisect.ts';
 import { isOnPage, type PageBounds } from '../../cluster/keyspace/listing/key-positions.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 
@@ -56,14 +57,7 @@ export class ChangedKeys {
 
   /** Returns the index of the first name that is not less than `name`. */
   #indexOf(name: string): number {
-    let low = 0;
-    let high = this.#sorted.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#sorted[middle] as string) < name) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(this.#sorted.length, (at) => (this.#sorted[at] as string) < name);
   }
 }
 

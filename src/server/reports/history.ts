@@ -2,6 +2,7 @@
 // memory: one sample every 10 seconds for an hour, and one every 5 minutes for a day.
 
 import { isUtf8 } from 'node:buffer';
+import { sum } from '../../base/lists/sums.ts';
 import type { NodeMetrics } from '../../cluster/node/metrics.ts';
 import { CALLS_PER_TIMED, type CallCounts } from '../../redis/diagnostics/counters.ts';
 import { type SampledKey, sumFrequentKeys } from '../../redis/diagnostics/hot-key-sampler.ts';
@@ -9,14 +10,7 @@ import { readResidentBytes } from '../../redis/services/machine/memory-usage.ts'
 import type { CommandCalls, KeyLoad } from '../api/reports.ts';
 import { dataBytesOf, type KeyCounter } from './node-report.ts';
 import type { ProcessView } from './process-view.ts';
-import {
-  addCounts,
-  type CacheLookups,
-  coarsen,
-  type Sample,
-  sum,
-  summarizeLookups,
-} from './samples.ts';
+import { addCounts, type CacheLookups, coarsen, type Sample, summarizeLookups } from './samples.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;

@@ -1,13 +1,14 @@
 // What a node reports about itself for GET /v1/nodes: its release, its size and the state of its
 // replicas.
 
+import { sum } from '../../base/lists/sums.ts';
 import { KVORUM_VERSION } from '../../base/versions.ts';
 import type { NodeMetrics } from '../../cluster/node/metrics.ts';
 import { nameTransaction } from '../../redis/commands/transactions/transaction-runner.ts';
 import { readResidentBytes } from '../../redis/services/machine/memory-usage.ts';
 import type { LargeCommand, NodeReport } from '../api/reports.ts';
 import type { ProcessView } from './process-view.ts';
-import { sum, type summarizeLookups } from './samples.ts';
+import type { summarizeLookups } from './samples.ts';
 
 /** The history may spend this share of the time on counting keys. */
 const COUNTING_SHARE_MAX = 1 / 200;

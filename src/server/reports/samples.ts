@@ -1,6 +1,7 @@
 // Samples of a node's traffic and size. Samples keep whole latency histograms instead of quantiles,
 // so that they can be added up over time and over nodes without distorting the quantiles.
 
+import { sum } from '../../base/lists/sums.ts';
 import { LATENCY_BOUNDS_MS } from '../../dynamo/admission/latency-histogram.ts';
 import type { CommandCalls, HistoryPoint } from '../api/reports.ts';
 
@@ -29,10 +30,6 @@ export interface Sample {
 export interface CacheLookups {
   readonly hits: number;
   readonly misses: number;
-}
-
-export function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, each) => total + each, 0);
 }
 
 /** Adds arrays element by element. They may differ in length. */

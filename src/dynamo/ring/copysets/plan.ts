@@ -13,6 +13,7 @@
 // Source: Cidon et al.: "Copysets" (USENIX ATC 2013).
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { sum } from '../../../base/lists/sums.ts';
 import { uniformSpans } from '../../../base/slot-set.ts';
 import { arrangeCycle } from '../cycle.ts';
 import { type PreferenceTable, selectList } from '../preference-list.ts';
@@ -290,8 +291,4 @@ function areInterchangeable(members: readonly Member[]): boolean {
 
 function nameRack({ dataCenter, rack }: Member): string {
   return `${rack}\n${dataCenter}`;
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, number) => total + number, 0);
 }

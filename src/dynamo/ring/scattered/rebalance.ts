@@ -8,6 +8,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
+import { bisect } from '../../../base/lists/bisect.ts';
 import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from '../quota.ts';
 import type { Member, Ring } from '../ring.ts';
 import { checkMembers, checkRing } from '../ring-checks.ts';
@@ -241,14 +242,7 @@ function cumulativeSums(lengths: readonly number[]): number[] {
 /** Picks a random index, with a probability proportional to its length. */
 function pickByLength(ends: readonly number[], rng: SeededRng): number {
   const point = rng(ends.at(-1) as number);
-  let low = 0;
-  let high = ends.length - 1;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((ends[middle] as number) > point) high = middle;
-    else low = middle + 1;
-  }
-  return low;
+  return bisect(ends.length - 1, (index) => at(ends, index) <= point);
 }
 
 function at(numbers: ArrayLike<number>, index: number): number {

@@ -10,6 +10,7 @@
 
 import { type Clock, sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { bisect } from '../../../base/lists/bisect.ts';
 import { LinkedList } from '../../../base/lists/linked-list.ts';
 import type {
   RunningWait,
@@ -155,13 +156,7 @@ export class KeyWatchers {
 
 /** Returns the index at which the command has its place, or would have it. */
 function findPlace(places: readonly Place[], { ticket }: WatchingCommand): number {
-  let low = 0;
-  for (let high = places.length; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if ((places[middle] as Place).command.ticket < ticket) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return bisect(places.length, (at) => (places[at] as Place).command.ticket < ticket);
 }
 
 function describeProbe(request: WaitRequest, { key, need }: WaitedKey): WaitRequest {

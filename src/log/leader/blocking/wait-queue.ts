@@ -5,6 +5,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Timer } from '../../../base/host/host.ts';
+import { bisect } from '../../../base/lists/bisect.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import type { LockHolder } from '../../commit/lock-table.ts';
 import { ClientQueue } from '../proposals/client-queue.ts';
@@ -88,13 +89,7 @@ export class WaitQueue {
   }
 
   #indexAfter(waiter: Waiter): number {
-    let low = 0;
-    for (let high = this.#waiters.length; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (compare(this.#waiters[middle] as Waiter, waiter) <= 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(this.#waiters.length, (at) => compare(this.#waiters[at] as Waiter, waiter) <= 0);
   }
 }
 

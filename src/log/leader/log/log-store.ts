@@ -21,6 +21,7 @@ import { assert } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { bisect } from '../../../base/lists/bisect.ts';
 import { appendTo } from '../../../base/lists/short-lists.ts';
 import type {
   NodeEngine,
@@ -346,13 +347,8 @@ function assignCells(before: StoredLog['cells'], entries: readonly LogEntry[]): 
 
 /** Like indexOf(), by a binary search of the positions. */
 function indexOfEntry(entries: readonly LogEntry[], entry: LogEntry): number {
-  let low = 0;
-  for (let high = entries.length - 1; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if ((entries[middle] as LogEntry).position < entry.position) low = middle + 1;
-    else high = middle;
-  }
-  return entries[low] === entry ? low : -1;
+  const index = bisect(entries.length, (at) => (entries[at] as LogEntry).position < entry.position);
+  return entries[index] === entry ? index : -1;
 }
 
 /** `w` must be empty. */

@@ -4,6 +4,7 @@
 // A leader knows the times of its own writes. Every member also records when it has logged each
 // entry, which bounds the times of an earlier leader's writes once this member leads.
 
+import { bisect } from '../../../base/lists/bisect.ts';
 import { fromMillis, type HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 
 /** Times are rounded down to this step, so that a busy leader records few of them. */
@@ -43,13 +44,7 @@ export class WriteTimes {
 
   /** Returns undefined for a write that precedes all remembered records. */
   timeOf(position: number): HybridTime | undefined {
-    let low = 0;
-    let high = this.#starts.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#starts[middle]! < position) low = middle + 1;
-      else high = middle;
-    }
-    return this.#times[low - 1] ?? this.#earlier?.timeOf(position);
+    const begun = bisect(this.#starts.length, (at) => this.#starts[at]! < position);
+    return this.#times[begun - 1] ?? this.#earlier?.timeOf(position);
   }
 }

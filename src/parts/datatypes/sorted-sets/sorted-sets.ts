@@ -11,6 +11,7 @@
 // order, each look-up is confirmed in the order, and each write removes some stale entries. The
 // metadata is the u32 scan cursor of that cleaning, or empty.
 
+import { bisect } from '../../../base/lists/bisect.ts';
 import type { Collection } from '../collection.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../encoding-limits.ts';
 import { collectRanges, finish, type Steps } from '../steps.ts';
@@ -296,14 +297,7 @@ export class SortedSet {
     const lowest = isAbove ? Buffer.concat([bound.value, Buffer.alloc(1)]) : bound.value;
     const [first, last] = this.pick([0, this.size - 1]) as [Scored, Scored];
     if (first.score === last.score) return this.#order.rank(orderKey(first.score, lowest));
-    let low = 0;
-    let high = this.size;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      if (scoredOf(this.#order.at(middle)!).member.compare(lowest) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return bisect(this.size, (rank) => scoredOf(this.#order.at(rank)!).member.compare(lowest) < 0);
   }
 
   /** Starts to load the index entries of many members, and optionally their places in the order. */

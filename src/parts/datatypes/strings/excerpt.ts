@@ -2,6 +2,7 @@
 // instead of the whole value, so that a large string is neither assembled nor sent.
 
 import { assert } from '../../../base/assert.ts';
+import { bisect } from '../../../base/lists/bisect.ts';
 
 /** Both ends are inclusive, and a negative index counts from the end, as in GETRANGE. */
 export interface ByteRange {
@@ -103,14 +104,9 @@ class ExcerptBytes implements StringBytes {
   }
 
   #locate(from: number, to: number): number {
-    let low = 0;
-    for (let high = this.#extents.length; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (this.#extents[middle]!.to < to) low = middle + 1;
-      else high = middle;
-    }
-    const extent = this.#extents[low];
+    const index = bisect(this.#extents.length, (at) => this.#extents[at]!.to < to);
+    const extent = this.#extents[index];
     assert(extent !== undefined && extent.from <= from, 'a command reads only its ranges');
-    return this.#offsets[low]! + from - extent.from;
+    return this.#offsets[index]! + from - extent.from;
   }
 }

@@ -12,6 +12,7 @@
 // keys, so the bytes of a table are spread evenly over its slots.
 
 import { SLOT_COUNT } from '../../../base/ids.ts';
+import { bisect } from '../../../base/lists/bisect.ts';
 import type { SlotRange } from '../engine.ts';
 import {
   SLOT_BITS,
@@ -91,18 +92,9 @@ export function indexesOverlapping(
   regions: readonly Region[],
   { from, to }: Span,
 ): { readonly first: number; readonly end: number } {
-  const firstWhere = (isReached: (region: Region) => boolean) => {
-    let low = 0;
-    for (let high = regions.length; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (isReached(regions[middle] as Region)) high = middle;
-      else low = middle + 1;
-    }
-    return low;
-  };
   return {
-    first: firstWhere((each) => each.to > from),
-    end: firstWhere((each) => each.from >= to),
+    first: bisect(regions.length, (at) => (regions[at] as Region).to <= from),
+    end: bisect(regions.length, (at) => (regions[at] as Region).from < to),
   };
 }
 

@@ -5,6 +5,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
+import { bisect } from '../../../base/lists/bisect.ts';
 import type { RecordArena } from './record-arena.ts';
 
 /**
@@ -95,14 +96,7 @@ export class SlotOrders {
 
 /** Counts the keys at the start for which `holds` is true. It is true for the first `from` keys. */
 function countLeading(keys: Int32Array, holds: (key: number) => boolean, from = 0): number {
-  let low = from;
-  let high = keys.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (holds(keys[middle] as number)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return from + bisect(keys.length - from, (at) => holds(keys[from + at] as number));
 }
 
 const KEYSPACES = 256;

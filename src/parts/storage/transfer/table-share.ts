@@ -5,6 +5,7 @@
 // blocks of a short range, and in evenly spaced blocks of a long range. That could miss a few
 // values that make up much of the table, but the table's sample (sstable/table-sample.ts) has them.
 
+import { sum } from '../../../base/lists/sums.ts';
 import { bytesWithValuesOf } from '../compaction/compaction-plan.ts';
 import type { DropMap } from '../drop-map.ts';
 import type { KeyBounds } from '../scan-merge.ts';
@@ -68,8 +69,4 @@ function chooseBlocks(first: number, last: number): { block: number; weight: num
     return { block: first + 1 + Math.floor((index + 0.5) * weight), weight };
   });
   return [...[...new Set([first, last])].map((block) => ({ block, weight: 1 })), ...inner];
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, number) => total + number, 0);
 }

@@ -1,6 +1,7 @@
 // Merges the slow logs, the ACL logs and the latency samples of the processes of a machine into the
 // logs that a single server would have. The processes share a wall clock.
 
+import { sum } from '../../../base/lists/sums.ts';
 import {
   ACCESS_LOG_ENTRIES_MAX,
   type AccessLogEntry,
@@ -9,7 +10,7 @@ import {
 } from '../../auth/access-log.ts';
 import { type LatencyEvent, SAMPLES_MAX } from '../../diagnostics/latency-monitor.ts';
 import type { SlowCommand, SlowLog } from '../../diagnostics/slow-log.ts';
-import { combineByKey, sumOf } from './process-figures.ts';
+import { combineByKey } from './process-figures.ts';
 
 /** A page must fit into a frame. This is room for about 2,000 entries of the largest size. */
 const PAGE_BYTES_MAX = 16 * 1024 * 1024;
@@ -38,7 +39,7 @@ export function readSlowLogPage(log: SlowLog, count: number): SlowLogPage {
  * are consecutive and stable, which tools rely on to find new entries.
  */
 export function mergeSlowLogs(pages: readonly SlowLogPage[], count: number): SlowCommand[] {
-  const total = sumOf(pages.map((page) => page.total));
+  const total = sum(pages.map((page) => page.total));
   const entries = pages.flatMap((page) => page.entries);
   // A single log keeps its order even if the clock was set back.
   if (pages.length > 1) entries.sort((a, b) => b.atUs - a.atUs);

@@ -2,6 +2,7 @@
 // and how the figures of several processes combine. They are plain JSON.
 
 import type { Clock } from '../../../base/host/host.ts';
+import { sum } from '../../../base/lists/sums.ts';
 import type { Store } from '../../../cluster/node/store.ts';
 import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
 import type { AccessControl } from '../../auth/access-control.ts';
@@ -81,8 +82,8 @@ export function measureProcess(server: ProcessState, store: Store) {
       peakBytes: Math.max(rss, usage.maxRSS * 1024),
       userCpuUs: usage.userCPUTime,
       systemCpuUs: usage.systemCPUTime,
-      batchedRequests: sumOf(Object.values(store.plain.counters?.batched ?? {})),
-      unbatchedRequests: sumOf(Object.values(store.plain.counters?.unbatched ?? {})),
+      batchedRequests: sum(Object.values(store.plain.counters?.batched ?? {})),
+      unbatchedRequests: sum(Object.values(store.plain.counters?.unbatched ?? {})),
     },
     perSecond: diagnostics.rates.perSecond,
     denials: access.denials.counts,
@@ -117,7 +118,7 @@ export function combineFigures(all: readonly Figures[]): Figures {
     maxima: combineFields(select('maxima'), (values) => Math.max(...values)),
     sets: combineFields(select('sets'), uniteSets),
     commands: combineByKey(select('commands'), addCallCounts),
-    errors: combineByKey(select('errors'), sumOf),
+    errors: combineByKey(select('errors'), sum),
     databases: combineByKey(select('databases'), addFields),
   };
 }
@@ -131,12 +132,8 @@ export function combineByKey<Key, Value>(
   return Array.from(groups, ([key, entries]) => [key, combine(entries.map(([, value]) => value))]);
 }
 
-export function sumOf(values: readonly number[]): number {
-  return values.reduce((sum, value) => sum + value, 0);
-}
-
 export function addFields<Name extends string>(records: readonly Record<Name, number>[]) {
-  return combineFields(records, sumOf);
+  return combineFields(records, sum);
 }
 
 function combineFields<Name extends string, Value>(
@@ -171,6 +168,6 @@ function describeSet(members: Iterable<string>): NameSet {
 
 function uniteSets(sets: readonly NameSet[]): NameSet {
   const united = [...new Set(sets.flatMap(({ names }) => names))];
-  const unnamed = sumOf(sets.map(({ names, size }) => size - names.length));
+  const unnamed = sum(sets.map(({ names, size }) => size - names.length));
   return { size: united.length + unnamed, names: united };
 }

@@ -2,6 +2,7 @@
 // of this node alone. A member that does not report is named in the response; it fails no request.
 
 import Type from 'typebox';
+import { sum } from '../../../base/lists/sums.ts';
 import {
   BackupBody,
   type BackupRecord,
@@ -25,7 +26,7 @@ import {
 import { mergeEvents } from '../../reports/events.ts';
 import { hottestOf, RANGES, type Range, SAMPLE_MS } from '../../reports/history.ts';
 import type { Reporter } from '../../reports/reporter.ts';
-import { addCalls, addCounts, pointsOf, quantileOf, sum } from '../../reports/samples.ts';
+import { addCalls, addCounts, pointsOf, quantileOf } from '../../reports/samples.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, notReady } from '../problem.ts';
 import { type Route, route } from '../route.ts';

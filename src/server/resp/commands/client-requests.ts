@@ -1,6 +1,7 @@
 // Lists, closes, finds and unblocks the connections of all nodes. A node that is down or does not
 // respond within a second is left out.
 
+import { sum } from '../../../base/lists/sums.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import { REMAINING_BYTES, repeated } from '../../../dynamo/protocol/calls/call-codecs.ts';
@@ -144,10 +145,6 @@ function unblockHere(server: Server, { id, how }: UnblockRequest): number | unde
   const unblock = session?.unblock;
   unblock?.(how);
   return session && Number(unblock !== undefined);
-}
-
-function sum(counts: readonly number[]): number {
-  return counts.reduce((total, count) => total + count, 0);
 }
 
 export function handleClientCalls(servers: ServerLink, server: Server): void {

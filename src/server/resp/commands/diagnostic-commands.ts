@@ -2,6 +2,7 @@
 // The replies have the same shape as in Redis, because exporters and consoles parse them.
 
 import { integer64 } from '../../../base/integer64.ts';
+import { sum } from '../../../base/lists/sums.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { MEMORY_USAGE } from '../../../redis/commands/keys/object.ts';
@@ -13,7 +14,7 @@ import {
   serverCommands,
 } from '../../../redis/server-state/client-call.ts';
 import { mergeSlowLogs } from '../../../redis/services/machine/merged-logs.ts';
-import { addFields, type Figures, sumOf } from '../../../redis/services/machine/process-figures.ts';
+import { addFields, type Figures } from '../../../redis/services/machine/process-figures.ts';
 import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
 import { MODULE_LIST } from './module-list.ts';
 
@@ -74,7 +75,7 @@ const SLOWLOG: readonly ServerRow[] = [
     run(call) {
       const { diagnostics, machine } = call.server;
       return thenOrNow(machine.read(call, { topic: 'slowLogLength' }), (lengths) => {
-        return Math.min(sumOf(lengths), diagnostics.slowLog.capacity);
+        return Math.min(sum(lengths), diagnostics.slowLog.capacity);
       });
     },
   }),
@@ -140,7 +141,7 @@ function memoryReply(usage: NodeJS.MemoryUsage, { databases, totals }: Figures):
   const { rss, heapTotal, heapUsed, external } = usage;
   const peak = totals.peakBytes;
   const used = heapUsed + external;
-  const keys = sumOf(databases.map(([, sizes]) => sizes.keys));
+  const keys = sum(databases.map(([, sizes]) => sizes.keys));
   return map([
     ['peak.allocated', peak],
     ['total.allocated', rss],

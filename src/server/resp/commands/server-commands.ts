@@ -2,6 +2,7 @@
 
 import { arch, platform, totalmem } from 'node:os';
 import { splitAddress } from '../../../base/ids.ts';
+import { sum } from '../../../base/lists/sums.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
@@ -11,7 +12,7 @@ import { LOWEST_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
 import { CONTAINER, KEYLESS } from '../../../redis/commands/trait-families.ts';
 import type { CallCounts } from '../../../redis/diagnostics/counters.ts';
 import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
-import { type Figures, sumOf } from '../../../redis/services/machine/process-figures.ts';
+import type { Figures } from '../../../redis/services/machine/process-figures.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
 import { MODULE_FIELDS } from './module-list.ts';
 import { listRoleFields, listSentinelFields } from './role-replies.ts';
@@ -279,7 +280,7 @@ function countWrites({ server }: ClientCall, { commands }: Figures): number {
     return found.kind === 'command' && found.command.flags.includes('write');
   });
   // A call may fail after CONFIG RESETSTAT has forgotten its start.
-  return sumOf(writes.map(([, { calls, failed }]) => Math.max(0, calls - failed)));
+  return sum(writes.map(([, { calls, failed }]) => Math.max(0, calls - failed)));
 }
 
 function statsFields(_: ClientCall, { denials, perSecond, sets, totals }: Figures): Fields {

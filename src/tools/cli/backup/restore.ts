@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { badOption } from '../../../base/errors.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
 import {
   listBackupFiles,
@@ -112,11 +113,15 @@ type ListRow = Pick<Manifest, 'number' | 'begunAt' | 'keyspaces'> & { readonly f
 const COLUMNS: readonly Column<ListRow>[] = [
   { title: 'Backup', align: 'right', text: ({ number }) => String(number) },
   { title: 'Begun', text: ({ begunAt }) => begunAt },
-  { title: 'Keys', align: 'right', text: ({ keyspaces }) => String(sumOf(keyspaces, 'keys')) },
+  {
+    title: 'Keys',
+    align: 'right',
+    text: ({ keyspaces }) => String(sumOf(keyspaces, ({ keys }) => keys)),
+  },
   {
     title: 'Size',
     align: 'right',
-    text: ({ keyspaces }) => formatByteSize(sumOf(keyspaces, 'bytes')),
+    text: ({ keyspaces }) => formatByteSize(sumOf(keyspaces, ({ bytes }) => bytes)),
   },
   { title: 'Files', align: 'right', text: ({ fileCount }) => String(fileCount) },
 ];
@@ -341,8 +346,4 @@ function formatRestored(keyspace: RestoredKeyspace, { dryRun }: RestoreFlags): s
       ? []
       : [`${dryRun ? 'would drop' : 'dropped'} ${describeDropped(dropped)}`]),
   ].join(', ');
-}
-
-function sumOf(keyspaces: Manifest['keyspaces'], field: 'keys' | 'bytes'): number {
-  return keyspaces.reduce((sum, each) => sum + each[field], 0);
 }

@@ -3,11 +3,11 @@
 // that the member frees space early. Slots do not begin to fill on a member without room.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { slotsWaitingFor } from '../../../../dynamo/replication/repair/handover.ts';
 import type { Layout } from '../../../topology/layout.ts';
-import { sumOf } from '../../../topology/load-trend.ts';
 import { computeSmallestTranche, type Progress } from '../../../topology/steps.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { listReported, type ReportedKind } from '../../conditions/reported-conditions.ts';

@@ -4,13 +4,13 @@
 import { KvorumError } from '../../../../base/errors.ts';
 import type { DiskSpace } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { machineOf } from '../../../../base/process-names.ts';
 import { SlotSet, type SlotSpan } from '../../../../base/slot-set.ts';
 import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
 import type { NodeDisk } from '../../../topology/disk-room.ts';
-import { sumOf } from '../../../topology/load-trend.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
 import type { TransferSurvey } from './transfer-survey.ts';

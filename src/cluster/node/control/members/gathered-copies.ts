@@ -2,12 +2,12 @@
 // cluster has chosen that mode, the keyspace is spread instead, if the node has no room for it, or
 // would be so full that the keyspace spreads soon afterwards (topology/partition-decision.ts).
 
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { machineOf } from '../../../../base/process-names.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { moveReserveBytes } from '../../../../dynamo/protocol/move-reserve.ts';
 import { forecastRoom } from '../../../topology/disk-room.ts';
 import type { Layout } from '../../../topology/layout.ts';
-import { sumOf } from '../../../topology/load-trend.ts';
 import { canTakeOver, isGatheredForClients } from '../../../topology/partition-decision.ts';
 import { findChoice, isAutomatic, isOnAllOwners } from '../../../topology/partitions.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';

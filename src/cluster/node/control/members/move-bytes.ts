@@ -7,6 +7,7 @@
 //
 // The last would be far off if a few large values or collections make up most of a keyspace.
 
+import { sum } from '../../../../base/lists/sums.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { FILLING, RESTING } from '../../../topology/topology.ts';
 import { listMoves, type Move } from './slot-moves.ts';
@@ -93,10 +94,6 @@ export function estimateSlotSize(keyspace: number, reports: Reports): number | u
 /** Adds up one figure of a report over all keyspaces. */
 export function sumOver(report: TransferReport, part: Part, unit: keyof StoredSlots): number {
   return sum(Object.values(report.keyspaces).map((keyspace) => keyspace?.[part][unit] ?? 0));
-}
-
-export function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, number) => total + number, 0);
 }
 
 /** The slots of one keyspace that are being received. */

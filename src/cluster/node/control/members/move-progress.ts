@@ -7,6 +7,7 @@
 // So do those of a keyspace whose quorums change.
 
 import type { Clock } from '../../../../base/host/host.ts';
+import { sum } from '../../../../base/lists/sums.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import { type Keyspace, quorumsOf } from '../../../../dynamo/protocol/keyspace.ts';
 import { isSameAssignment, type SlotAssignment } from '../../../../dynamo/ring/ring.ts';
@@ -21,7 +22,6 @@ import {
   estimateRebuild,
   estimateSlotSize,
   listCopies,
-  sum,
   sumOver,
 } from './move-bytes.ts';
 import type { PartitionReport } from './partition-report.ts';

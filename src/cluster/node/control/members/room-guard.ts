@@ -6,9 +6,9 @@
 
 import type { Clock } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { forecastRoom, type NodeDisk, type RoomForecast } from '../../../topology/disk-room.ts';
-import { sumOf } from '../../../topology/load-trend.ts';
 import { SPREAD_FOR_DISK } from '../../../topology/partition-decision.ts';
 import { withRevisedChoice } from '../../../topology/partitions.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';

@@ -1,10 +1,11 @@
 // Turns the nodes' reports of their disks into the figures from which the autoscaler decides. They
 // replace those of gossip, which are rounded, and count dead data as data.
 
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { countMachines } from '../../../../base/process-names.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
 import { moveReserveBytes } from '../../../../dynamo/protocol/move-reserve.ts';
-import { type ScaledMember, sumOf } from '../../../topology/load-trend.ts';
+import type { ScaledMember } from '../../../topology/load-trend.ts';
 import { BASE_DURATION_MS } from '../../../topology/partition-decision.ts';
 import type { DiskReport } from '../members/disk-survey.ts';
 

@@ -3,6 +3,7 @@
 // (topology/scaling.ts). Neither do nodes help a spread keyspace whose clients lose by spreading.
 
 import type { KeyspaceNumber, Slot } from '../../../../base/ids.ts';
+import { sum } from '../../../../base/lists/sums.ts';
 import type { KeyspaceTraffic } from '../../../../dynamo/admission/slot-traffic.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import type { Hotspot } from '../../../topology/load-trend.ts';
@@ -39,17 +40,17 @@ export function findHotspot(
   outlook: KeyspaceOutlook,
 ): Hotspot | undefined {
   const known = traffic.filter(({ keyspace }) => topology.has(keyspace));
-  const total = sumOf(known.map(({ requests }) => requests));
+  const total = sum(known.map(({ requests }) => requests));
   if (total < REQUESTS_MIN) return undefined;
   const byKeyspace = Map.groupBy(known, ({ keyspace }) => keyspace);
   const candidates = Array.from(byKeyspace, ([keyspace, reports]): Candidate => {
     const bySlot = Map.groupBy(reports, ({ hottestSlot }) => hottestSlot);
     const hottest = busiestOf(
       Array.from(bySlot, ([slot, each]) => {
-        return { keyspace, slot, requests: sumOf(each.map((report) => report.hottestRequests)) };
+        return { keyspace, slot, requests: sum(each.map((report) => report.hottestRequests)) };
       }),
     );
-    const requests = sumOf(reports.map((report) => report.requests));
+    const requests = sum(reports.map((report) => report.requests));
     const isLimited = outlook.staysTogether(keyspace) || outlook.losesBySpreading(keyspace);
     const isWhole = isLimited && hottest.requests < SLOT_SHARE_MIN * requests;
     return isWhole ? { keyspace, slot: undefined, requests } : hottest;
@@ -73,13 +74,9 @@ export function holdsUnpartitioned(
   const held = topology.served.filter((keyspace) => {
     return outlook.staysTogether(keyspace.number) && topology.heldBy(keyspace, member).size > 0;
   });
-  return sumOf(held.map(({ number }) => outlook.shareOf(number))) >= UNPARTITIONED_SHARE_MIN;
+  return sum(held.map(({ number }) => outlook.shareOf(number))) >= UNPARTITIONED_SHARE_MIN;
 }
 
 function busiestOf(candidates: readonly Candidate[]): Candidate {
   return candidates.reduce((best, each) => (each.requests > best.requests ? each : best));
-}
-
-function sumOf(numbers: readonly number[]): number {
-  return numbers.reduce((sum, each) => sum + each, 0);
 }
