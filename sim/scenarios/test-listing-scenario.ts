@@ -4,7 +4,7 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { mock } from 'node:test';
 import { RemotePeers } from '../../src/cluster/node/transport/remote-peers.ts';
-import { MemtableSource, TableSource } from '../../src/parts/storage/scan-merge.ts';
+import { MemtableEntries, TableEntries } from '../../src/parts/storage/scan-merge.ts';
 import { BLOCK_BYTES } from '../../src/parts/storage/sstable/block.ts';
 import { TablePieces } from '../../src/parts/storage/sstable/table-pieces.ts';
 import { Table } from '../../src/parts/storage/sstable/table-reader.ts';
@@ -79,7 +79,7 @@ export class ListingScenario extends RedisScenario {
 
   /** Returns the result of `work`, and what all nodes have read and requested meanwhile. */
   async measure<Result>(work: () => Promise<Result>) {
-    const sources = [MemtableSource, TableSource].map(({ prototype }) => countEntries(prototype));
+    const sources = [MemtableEntries, TableEntries].map(({ prototype }) => countEntries(prototype));
     const samples = mock.method(Table.prototype, 'readBlock').mock;
     const stretches = mock.method(TablePieces.prototype, 'readStretch').mock;
     const values = mock.method(ValueFiles.prototype, 'read').mock;

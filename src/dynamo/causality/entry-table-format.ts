@@ -88,7 +88,7 @@ export interface PartialTable extends EntryTable {
 
 /** `time` is the time of the sibling, which no time in the table exceeds. */
 export function encodeTable(table: PartialTable, time: HybridTime): Buffer {
-  const writer = new TableWriter(table.skipped?.actors.slice() ?? [], time);
+  const writer = new EntryTableWriter(table.skipped?.actors.slice() ?? [], time);
   items.clear();
   items.varint(table.versions.length);
   for (const version of table.versions) writer.writeVersion(version);
@@ -107,7 +107,7 @@ export function encodeTable(table: PartialTable, time: HybridTime): Buffer {
   return bytes;
 }
 
-class TableWriter {
+class EntryTableWriter {
   readonly actors: Actor[];
   readonly #time: HybridTime;
 

@@ -26,9 +26,9 @@ import {
   boundsOfPrefix,
   type Gap,
   LargeValueReads,
-  MemtableSource,
+  MemtableEntries,
   ScanMerge,
-  type TableSource,
+  type TableEntries,
 } from './scan-merge.ts';
 import { hashOfTableKey } from './sstable/filter.ts';
 import { PrefixRanges } from './sstable/prefix-ranges.ts';
@@ -165,7 +165,7 @@ export class LayeredView implements Reader {
       const { changedSince = -1 } = limits;
       const memtables = this.#memtables
         .filter(({ lastSequence }) => lastSequence > changedSince)
-        .map((memtable) => new MemtableSource(memtable, range, limits));
+        .map((memtable) => new MemtableEntries(memtable, range, limits));
       const request = { range, limits, drops: this.#drops };
       const merge = new ScanMerge(request, [...memtables, ...sources], gaps, largeValues);
       return thenOrNow(merge.run(), (portion) => {
@@ -260,7 +260,7 @@ export class LayeredView implements Reader {
   #openTables(
     range: ScanRange,
     limits: ScanLimits,
-  ): { readonly sources: readonly TableSource[]; readonly gaps: readonly Gap[] } {
+  ): { readonly sources: readonly TableEntries[]; readonly gaps: readonly Gap[] } {
     const resumed = this.#paused.resume(range, limits);
     if (resumed !== undefined) return { sources: resumed, gaps: [] };
     const { changedSince = -1, marks, prefix } = limits;

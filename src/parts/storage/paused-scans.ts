@@ -4,17 +4,17 @@
 // sources are gone starts new sources, with the same result.
 
 import type { ScanLimits, ScanRange } from './engine.ts';
-import type { TableSource } from './scan-merge.ts';
+import type { TableEntries } from './scan-merge.ts';
 
 /** Enough for a backup, a repair and two listings. Each holds about READ_AHEAD_BYTES. */
 const SCANS_MAX = 4;
 
 export class PausedScans {
   /** In the order of their pauses. */
-  readonly #sources = new Map<string, readonly TableSource[]>();
+  readonly #sources = new Map<string, readonly TableEntries[]>();
 
   /** `next` is the range of the next portion, and the sources must stand at its start. */
-  pause(next: ScanRange, limits: ScanLimits, sources: readonly TableSource[]): void {
+  pause(next: ScanRange, limits: ScanLimits, sources: readonly TableEntries[]): void {
     this.#sources.set(nameScan(next, limits), sources);
     if (this.#sources.size <= SCANS_MAX) return;
     const [oldest] = this.#sources.keys();
@@ -22,7 +22,7 @@ export class PausedScans {
   }
 
   /** Hands over the sources of the scan that has paused before this range, if there is any. */
-  resume(range: ScanRange, limits: ScanLimits): readonly TableSource[] | undefined {
+  resume(range: ScanRange, limits: ScanLimits): readonly TableEntries[] | undefined {
     if (range.after === undefined || this.#sources.size === 0) return undefined;
     const name = nameScan(range, limits);
     const sources = this.#sources.get(name);

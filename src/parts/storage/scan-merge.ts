@@ -84,7 +84,7 @@ export class ScanMerge {
   readonly #limits: ScanLimits;
   readonly #drops: DropMap;
   readonly #to: TableKey;
-  readonly #sources: readonly EntrySource[];
+  readonly #sources: readonly SortedEntries[];
   /** The next entry of each source, indexed like `#sources`. */
   readonly #heads: (TableEntry | undefined)[];
   readonly #gap: Gap | undefined;
@@ -101,7 +101,7 @@ export class ScanMerge {
   /** `gaps` must contain only gaps that overlap the range. */
   constructor(
     { range, limits, drops }: PortionRequest,
-    sources: readonly EntrySource[],
+    sources: readonly SortedEntries[],
     gaps: readonly Gap[],
     largeValues: LargeValueReads,
   ) {
@@ -132,7 +132,7 @@ export class ScanMerge {
     if (pausedAt === undefined) return false;
     for (const [index, source] of this.#sources.entries()) {
       const head = this.#heads[index];
-      if (source instanceof TableSource && head?.key.compare(pausedAt) === 1) source.stepBack();
+      if (source instanceof TableEntries && head?.key.compare(pausedAt) === 1) source.stepBack();
     }
     return true;
   }
@@ -212,7 +212,7 @@ export class ScanMerge {
 
   #advance(index: number): Promise<unknown> | undefined {
     try {
-      const next = (this.#sources[index] as EntrySource).next();
+      const next = (this.#sources[index] as SortedEntries).next();
       if (next instanceof Promise) return next.then((entry) => this.#setHead(index, entry));
       this.#setHead(index, next);
       return undefined;
@@ -264,7 +264,7 @@ export class ScanMerge {
 }
 
 /** Entries in ascending order of keys, from the start of the scan. */
-export interface EntrySource {
+export interface SortedEntries {
   /** Returns the next entry; undefined after the last. */
   next(): TableEntry | undefined | Promise<TableEntry | undefined>;
 }
@@ -276,7 +276,7 @@ export interface KeyBounds {
 }
 
 /** The entries of a memtable. Writes that arrive during the scan may or may not be included. */
-export class MemtableSource implements EntrySource {
+export class MemtableEntries implements SortedEntries {
   readonly #memtable: Memtable;
   readonly #limits: ScanLimits;
   #portion: MemtablePortion;
@@ -311,7 +311,7 @@ export class MemtableSource implements EntrySource {
 }
 
 /** Yields the entries of one table, or of several non-overlapping tables, in key order. */
-export class TableSource implements EntrySource {
+export class TableEntries implements SortedEntries {
   readonly #cursors: Iterator<EntryBlocks, void>;
   #cursor: EntryBlocks | undefined;
   #block: readonly TableEntry[] = [];
@@ -339,7 +339,7 @@ export class TableSource implements EntrySource {
     this.#at -= 1;
   }
 
-  #nextOf(block: readonly TableEntry[] | undefined): ReturnType<TableSource['next']> {
+  #nextOf(block: readonly TableEntry[] | undefined): ReturnType<TableEntries['next']> {
     this.#setBlock(block);
     return this.next();
   }

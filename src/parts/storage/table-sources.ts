@@ -7,10 +7,10 @@
 // usually rule it out. Memtables are merged completely. A suspect may be newer or older than any
 // other table, so a scan that reaches one reads everything.
 
-import { bisect } from '../../base/lists/bisect.ts';
 import { ByteSpan } from '../../base/bytes.ts';
+import { bisect } from '../../base/lists/bisect.ts';
 import { type MaybePromise, mapInTurn, someInTurn, thenOrNow } from '../../base/maybe-promise.ts';
-import { type KeyBounds, TableSource } from './scan-merge.ts';
+import { type KeyBounds, TableEntries } from './scan-merge.ts';
 import { hashOfTableKey } from './sstable/filter.ts';
 import { hasPrefix, type PrefixRanges, progressAt } from './sstable/prefix-ranges.ts';
 import type { CursorOptions, EntryBlocks } from './sstable/table-cursor.ts';
@@ -44,23 +44,23 @@ const READ_AHEAD_BYTES = 512 * 1024;
 /** A larger read would go to the thread pool even if the page cache has its bytes. */
 const READ_BYTES_MAX = 64 * 1024;
 
-export function sourcesOfTables(set: TableSet, scan: TableScan): TableSource[] {
+export function sourcesOfTables(set: TableSet, scan: TableScan): TableEntries[] {
   const { marks, suspects } = scan;
   const runs = [...set.level0.map((table) => [table]), ...set.levels];
   const readBytesMax = Math.min(READ_BYTES_MAX, READ_AHEAD_BYTES / runs.length);
   if (marks === undefined || suspects.length > 0) {
     const readable = suspects.filter(({ content }) => damageOf(content) === undefined);
     return [
-      ...runs.map((run) => new TableSource(cursorsOf(run, scan, { readBytesMax }))),
-      ...readable.map((table) => new TableSource(cursorsOfSuspect(table, scan))),
+      ...runs.map((run) => new TableEntries(cursorsOf(run, scan, { readBytesMax }))),
+      ...readable.map((table) => new TableEntries(cursorsOfSuspect(table, scan))),
     ];
   }
-  const sources: TableSource[] = [];
+  const sources: TableEntries[] = [];
   for (const [index, run] of runs.entries()) {
     const newer = runs.slice(0, index);
     for (const readsCopies of [false, true]) {
       const options = { marks, readsCopies, readBytesMax };
-      sources.push(new TableSource(cursorsOf(run, scan, options, newer)));
+      sources.push(new TableEntries(cursorsOf(run, scan, options, newer)));
     }
   }
   return sources;

@@ -27,7 +27,7 @@ export interface SingleTableOptions {
   readonly stripper: ExpiryStripper;
 }
 
-export interface WrittenTable {
+export interface FinishedTable {
   /** Undefined if there were no entries. */
   readonly table: TableFile | undefined;
   readonly valueFileBytes: number;
@@ -62,7 +62,7 @@ export class SingleTable implements MergeOutput {
     return this.#addSlowly(entry, isLarge);
   }
 
-  async finish(): Promise<WrittenTable> {
+  async finish(): Promise<FinishedTable> {
     const valueFileBytes = (await this.#values?.finish()) ?? 0;
     return { table: await this.#table?.finish(), valueFileBytes };
   }

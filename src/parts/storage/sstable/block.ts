@@ -137,7 +137,7 @@ export class BlockCursor {
 const sharedCursor = new BlockCursor();
 
 /** Both bounds are inclusive. */
-export interface KeyBounds {
+export interface InclusiveBounds {
   readonly lowest?: TableKey | undefined;
   readonly highest?: TableKey | undefined;
 }
@@ -146,7 +146,7 @@ export interface KeyBounds {
  * Returns the entries within the bounds. The keys are views of one new buffer, and the values are
  * views of the block. The views are the main cost, so the other entries get none.
  */
-export function entriesOf(block: Buffer, { lowest, highest }: KeyBounds = {}): TableEntry[] {
+export function entriesOf(block: Buffer, { lowest, highest }: InclusiveBounds = {}): TableEntry[] {
   const { keysAt, keysEnd } = headOf(block);
   const keys = Buffer.allocUnsafe(keyBytesOf(block, keysAt, keysEnd));
   const entries: TableEntry[] = [];
