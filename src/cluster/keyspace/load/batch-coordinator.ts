@@ -40,6 +40,7 @@ import type { Records } from './load-records.ts';
 import type { LoadReplica, ParcelOfRecords, StoreRequest } from './load-replica.ts';
 import { combineFoundKeys, NO_PRESENT_KEYS, type Stamp } from './load-stamp.ts';
 import type { ParcelMemory } from './parcel-memory.ts';
+import type { Parcels } from './parcels.ts';
 
 /** The sweeper keeps the pages of a batch for this long, because their heads may still follow. */
 export const PAGES_KEPT_MS = BATCH_MS_MAX + 60_000;
@@ -49,6 +50,7 @@ export interface CoordinatorDependencies {
   readonly jobs: Jobs;
   readonly link: LoadLink;
   readonly memory: ParcelMemory;
+  readonly parcels: Parcels;
   readonly replicas: LoadReplica;
   readonly runOnPages: RunOnPages;
   readonly timeLeadMs: () => number;
@@ -67,7 +69,7 @@ export class BatchCoordinator {
   readonly #context: ReplicationContext;
   readonly #batch: CoordinatedBatch;
   readonly #holders: readonly MemberIndex[];
-  readonly #parcels: number[] = [];
+  readonly #parcelIds: number[] = [];
   readonly #beganMs: number;
   /** The holders that have completed all steps so far. */
   #members: readonly MemberIndex[];
@@ -87,9 +89,9 @@ export class BatchCoordinator {
    * was needed, or with that of a leader.
    */
   async run(): Promise<BatchResult> {
-    const { link, memory } = this.#dependencies;
+    const { memory, parcels } = this.#dependencies;
     this.#requireQuorum(undefined);
-    return await link.readParcel(this.#batch.parcel, async (batch) => {
+    return await parcels.read(this.#batch.parcel, async (batch) => {
       const output = memory.take(OUTPUT_FACTOR * batch.length);
       try {
         return await this.#store(await this.#build(batch, output));
@@ -140,7 +142,7 @@ export class BatchCoordinator {
 
   /** Resolves with the indexes of the keys that keep what they have. */
   async #storeTables({ keyRecords, pageRecords, siblingsMax }: BuiltBatch): Promise<Set<number>> {
-    const { link, replicas } = this.#dependencies;
+    const { parcels, replicas } = this.#dependencies;
     const { keyspace, time } = this.#batch;
     const deadlineMs = this.#beganMs + BATCH_MS_MAX;
     const release = this.#context.replica.loads.hold(keyspace);
@@ -163,8 +165,8 @@ export class BatchCoordinator {
       return new Set([...present.kept, ...overtaken]);
     } finally {
       release();
-      for (const parcel of this.#parcels) {
-        for (const member of this.#holders) link.dropParcel(member, parcel);
+      for (const parcel of this.#parcelIds) {
+        for (const member of this.#holders) parcels.drop(member, parcel);
       }
     }
   }
@@ -180,10 +182,10 @@ export class BatchCoordinator {
   }
 
   async #send({ bytes, outline }: Records): Promise<ParcelOfRecords> {
-    const { link } = this.#dependencies;
+    const { link, parcels } = this.#dependencies;
     const parcel = link.drawId();
-    this.#parcels.push(parcel);
-    await this.#step(link.spreadParcel(this.#members, parcel, asBuffer(bytes)));
+    this.#parcelIds.push(parcel);
+    await this.#step(parcels.spread(this.#members, parcel, asBuffer(bytes)));
     return { keyspace: this.#batch.keyspace, parcel, outline };
   }
 

@@ -30,6 +30,7 @@ import {
   type Stamp,
   type StampedRecords,
 } from './load-stamp.ts';
+import type { Parcels } from './parcels.ts';
 
 /** The pause before a table is written again, after the engine could not take it yet. */
 const RETRY_MS = { first: 100, last: 2_000 };
@@ -64,13 +65,13 @@ export class LoadReplica {
   readonly #context: ReplicationContext;
   #isClosed = false;
 
-  constructor(context: ReplicationContext, link: LoadLink) {
+  constructor(context: ReplicationContext, link: LoadLink, parcels: Parcels) {
     this.#context = context;
     this.find = link.defineStep('find', (request: FindRequest) => {
-      return link.readParcel(request.parcel, (records) => this.#find(request, records));
+      return parcels.read(request.parcel, (records) => this.#find(request, records));
     });
     this.store = link.defineStep('store', (request: StoreRequest) => {
-      return link.readParcel(request.parcel, (records) => this.#store(request, records));
+      return parcels.read(request.parcel, (records) => this.#store(request, records));
     });
   }
 

@@ -7,6 +7,7 @@
 // A load is only a time, by which later writes are recognized (load-stamp.ts). The nodes keep no
 // progress, so any node takes any batch, and a batch may be repeated.
 
+import { Parcels, tooManyBatches } from './parcels.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
@@ -27,7 +28,7 @@ import {
 } from './batch-coordinator.ts';
 import { listDeadSlots } from './deleted-slots.ts';
 import { type BatchResult, type LoadException, readSections } from './load-batch.ts';
-import { LoadLink, type PeerCalls, type RemoteStep, tooManyBatches } from './load-link.ts';
+import { LoadLink, type PeerCalls, type RemoteStep } from './load-link.ts';
 import { findMissingCopies, nameReplicas } from './load-quorum.ts';
 import { LoadReplica } from './load-replica.ts';
 import { chooseLoadTime } from './load-stamp.ts';
@@ -94,6 +95,7 @@ export class Loads {
   readonly #context: ReplicationContext;
   readonly #dependencies: LoadsDependencies;
   readonly #link: LoadLink;
+  readonly #parcels: Parcels;
   readonly #replicas: LoadReplica;
   readonly #survey: RemoteStep<KeyspaceNumber, Occupation & { hasDeadKeys: boolean }>;
   readonly #setLease: RemoteStep<Lease, void>;
@@ -101,13 +103,16 @@ export class Loads {
   #batchCount = 0;
 
   constructor(context: ReplicationContext, dependencies: LoadsDependencies) {
-    const memory = new ParcelMemory(context.clock, dependencies.jobs);
-    const link = new LoadLink(context, dependencies.calls, memory);
-    const replicas = new LoadReplica(context, link);
+    const { calls, jobs } = dependencies;
+    const memory = new ParcelMemory(context.clock, jobs);
+    const link = new LoadLink(context, calls);
+    const parcels = new Parcels(context, { calls, link, memory });
+    const replicas = new LoadReplica(context, link, parcels);
     this.#context = context;
     this.#dependencies = dependencies;
     this.memory = memory;
     this.#link = link;
+    this.#parcels = parcels;
     this.#replicas = replicas;
     this.restores = new UnfinishedRestores(context, link, dependencies.isInPurge);
     this.#survey = link.defineStep('survey', (keyspace: KeyspaceNumber) => {
@@ -119,14 +124,14 @@ export class Loads {
       else context.replica.loads.end(keyspace, time);
     });
     this.#coordinate = link.defineStep('coordinate', (batch: CoordinatedBatch) => {
-      const parts = { context, link, memory, replicas };
+      const parts = { context, link, memory, parcels, replicas };
       return new BatchCoordinator({ ...dependencies, ...parts }, batch).run();
     });
   }
 
   close(): void {
     this.#replicas.close();
-    this.#link.close();
+    this.#parcels.close();
   }
 
   /**
@@ -256,14 +261,14 @@ export class Loads {
     for (const member of candidates) {
       const parcel = this.#link.drawId();
       try {
-        await this.#link.sendParcel(member, parcel, bytes);
+        await this.#parcels.send(member, parcel, bytes);
         const batch = { keyspace, time, fromSlot, toSlot, encodingLimits, parcel };
         return await this.#coordinate(member, batch);
       } catch (error) {
         const isOwnFault = DISK_ERRORS.some((code) => hasCode(error, code));
         if (!isOwnFault || member === candidates.at(-1)) throw error;
       } finally {
-        this.#link.dropParcel(member, parcel);
+        this.#parcels.drop(member, parcel);
       }
     }
     const why = `no primary of slot ${fromSlot} is reachable`;

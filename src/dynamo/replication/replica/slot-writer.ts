@@ -19,10 +19,10 @@ interface KeptCopy {
   readonly encoded: Buffer;
 }
 
-export type TableSource = Extract<ChangeSource, 'transfer' | 'load' | 'loaded-pages'>;
+export type TableEntries = Extract<ChangeSource, 'transfer' | 'load' | 'loaded-pages'>;
 
 interface AddedTable extends Omit<Installation, 'onInstalled'> {
-  readonly source: TableSource;
+  readonly source: TableEntries;
   readonly slots: readonly TableSlot[];
 }
 

@@ -25,7 +25,7 @@ import { isPage } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { TableSlot } from '../replica/copy-observers.ts';
 import { expiryBucketOf, NO_BUCKET } from '../replica/expiry/expiry-buckets.ts';
-import type { TableSource } from '../replica/slot-writer.ts';
+import type { TableEntries } from '../replica/slot-writer.ts';
 import type { SlotContents, TableContents } from './table-contents.ts';
 
 const SCAN_LIMITS = { entriesMax: 64, bytesMax: 256 * 1024, isPrefixEnough: true };
@@ -39,7 +39,7 @@ const FLAGS_PER_TURN = 256;
 
 export interface VerifiedTable {
   readonly table: ReceivedTable;
-  readonly source: TableSource;
+  readonly source: TableEntries;
   /** The keys that the table covers. */
   readonly range: TransferRange;
   readonly contents: TableContents;
