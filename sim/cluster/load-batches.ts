@@ -1,7 +1,7 @@
 // Builds the batches of a load from keys that a test describes, as an import does.
 
-import { BatchWriter } from '../../src/cluster/keyspace/load/load-batch.ts';
-import { buildCollection } from '../../src/cluster/keyspace/load/loaded-collections.ts';
+import { BatchWriter } from '../../src/cluster/keyspace/bulk-load/load-batch.ts';
+import { buildCollection } from '../../src/cluster/keyspace/bulk-load/loaded-collections.ts';
 import type { Chunk } from '../../src/dynamo/protocol/messages/collection-chunks.ts';
 import { slotOf } from '../../src/dynamo/ring/slot.ts';
 import { fieldPart } from '../../src/parts/datatypes/collection-part.ts';

@@ -2,7 +2,7 @@
 // of load-workload.ts. Afterwards every key must be right, the replicas must converge, and each
 // disk must have exactly the pages that its heads refer to.
 
-import { PAGES_KEPT_MS } from '../../src/cluster/keyspace/load/batch-coordinator.ts';
+import { PAGES_KEPT_MS } from '../../src/cluster/keyspace/bulk-load/batch-coordinator.ts';
 import { KEYSPACES } from '../cluster/cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { LoadWorkload } from '../workloads/load-workload.ts';

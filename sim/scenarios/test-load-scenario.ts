@@ -3,8 +3,8 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import type { Host } from '../../src/base/host/host.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import type { BatchResult } from '../../src/cluster/keyspace/load/load-batch.ts';
-import type { BegunLoad } from '../../src/cluster/keyspace/load/loads.ts';
+import type { BatchResult } from '../../src/cluster/keyspace/bulk-load/load-batch.ts';
+import type { BegunLoad } from '../../src/cluster/keyspace/bulk-load/loads.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { encodeBatch, type SourceKey, sortBySlot } from '../cluster/load-batches.ts';

@@ -4,7 +4,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { hasCode, KvorumError } from '../../src/base/errors.ts';
-import type { LoadException } from '../../src/cluster/keyspace/load/load-batch.ts';
+import type { LoadException } from '../../src/cluster/keyspace/bulk-load/load-batch.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
 import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import {

@@ -19,7 +19,9 @@ export const SEARCH_RELEASE = 6;
 /** The first release that stores JSON documents (base/data-types.ts). */
 export const JSON_RELEASE = 6;
 
-/** The first release that reports the deletes since a restore (keyspace/load/deleted-slots.ts). */
+/**
+ * The first release that reports the deletes since a restore (keyspace/bulk-load/deleted-slots.ts).
+ */
 export const RESTORE_SURVEY_RELEASE = 7;
 
 /** The first release whose nodes check their own data center (leader/proposals/home-check.ts). */

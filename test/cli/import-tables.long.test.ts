@@ -7,7 +7,7 @@ import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, beforeEach, test } from 'node:test';
-import { BatchWriter } from '../../src/cluster/keyspace/load/load-batch.ts';
+import { BatchWriter } from '../../src/cluster/keyspace/bulk-load/load-batch.ts';
 import type { LoadResponse } from '../../src/server/api/loads.ts';
 import { connect } from '../../src/tools/client/kvorum-client.ts';
 import type { RespConnection } from '../../src/tools/client/resp-connection.ts';

@@ -120,7 +120,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a table is acknowledged before the revocation',
-    file: 'src/cluster/keyspace/load/load-replica.ts',
+    file: 'src/cluster/keyspace/bulk-load/load-replica.ts',
     text: 'replica.whenVisible(',
     becomes: 'replica.whenDurable(',
   },

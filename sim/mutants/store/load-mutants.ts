@@ -2,14 +2,14 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const COORDINATOR = 'src/cluster/keyspace/load/batch-coordinator.ts';
-const STAMP = 'src/cluster/keyspace/load/load-stamp.ts';
+const COORDINATOR = 'src/cluster/keyspace/bulk-load/batch-coordinator.ts';
+const STAMP = 'src/cluster/keyspace/bulk-load/load-stamp.ts';
 const INGESTION = 'src/dynamo/replication/transfer/table-ingestion.ts';
 
 export const LOAD_MUTANTS: readonly Mutant[] = [
   {
     name: 'canary: the replicas of a load take their own dots',
-    file: 'src/cluster/keyspace/load/load-replica.ts',
+    file: 'src/cluster/keyspace/bulk-load/load-replica.ts',
     text: '      stamp,\n',
     becomes: 'stamp: { ...stamp, dot: this.#context.actor.nextDot() },',
   },
@@ -21,7 +21,7 @@ export const LOAD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'canary: tombstones are purged during a load',
-    file: 'src/cluster/keyspace/load/loads.ts',
+    file: 'src/cluster/keyspace/bulk-load/loads.ts',
     text: 'context.replica.loads.renew(keyspace, time);',
     becomes: ';',
   },
@@ -57,7 +57,7 @@ export const LOAD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'canary: loaded strings get no default expiry',
-    file: 'src/cluster/keyspace/load/batch-builder.ts',
+    file: 'src/cluster/keyspace/bulk-load/batch-builder.ts',
     text: '|| defaultExpiry(keyspace, nowMs)',
     becomes: '',
   },

@@ -1,7 +1,7 @@
 // The HTTP server's view of its node. The server starts before the node is ready, so that clients
 // see "starting" instead of a refused connection.
 
-import type { Loads } from '../../cluster/keyspace/load/loads.ts';
+import type { Loads } from '../../cluster/keyspace/bulk-load/loads.ts';
 import type { Snapshots } from '../../cluster/keyspace/snapshot/snapshots.ts';
 import type { Backup } from '../../cluster/node/backup.ts';
 import type { KeyspaceChanges } from '../../cluster/node/control/keyspaces/keyspace-changes.ts';

@@ -12,7 +12,7 @@ import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
 import { silentLog } from '../../base/host/node-log.ts';
-import { BATCH_BYTES_MAX } from '../../cluster/keyspace/load/load-batch.ts';
+import { BATCH_BYTES_MAX } from '../../cluster/keyspace/bulk-load/load-batch.ts';
 import type { ProposedChange } from '../../cluster/node/control/members/change-preview.ts';
 import type {
   ChangePreview,

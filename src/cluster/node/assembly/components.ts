@@ -27,11 +27,11 @@ import { ReplicaReader } from '../../../log/leader/replica-reads/replica-reader.
 import { ReplicatedLog } from '../../../log/leader/replicated-log.ts';
 import type { Engine } from '../../../parts/storage/engine.ts';
 import { Acceptor } from '../../consensus/acceptor.ts';
+import { Loads } from '../../keyspace/bulk-load/loads.ts';
 import { SizeLimits } from '../../keyspace/eviction/size-limits.ts';
 import { hasCopies } from '../../keyspace/flush/erase-copies.ts';
 import { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
 import { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
-import { Loads } from '../../keyspace/load/loads.ts';
 import { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
 import { Snapshots } from '../../keyspace/snapshot/snapshots.ts';
 import type { PlacedTopology } from '../../topology/placed-topology.ts';

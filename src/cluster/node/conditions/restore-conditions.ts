@@ -2,7 +2,7 @@
 // loads, so a restore counts as interrupted a minute after that command has stopped.
 
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import type { UnfinishedRestores } from '../../keyspace/load/unfinished-restores.ts';
+import type { UnfinishedRestores } from '../../keyspace/bulk-load/unfinished-restores.ts';
 import type { HealthCondition } from './condition.ts';
 
 export function findRestoreConditions(

@@ -1,4 +1,4 @@
-// A node's background jobs for a load (keyspace/load/). "load" turns a batch into records, and
+// A node's background jobs for a load (keyspace/bulk-load/). "load" turns a batch into records, and
 // "build" is the engine's job that writes them into a table, with the rules for objects.
 
 import { asBuffer, ByteSpan } from '../../../base/bytes.ts';
@@ -8,9 +8,9 @@ import {
   mergeWithAbsent,
 } from '../../../dynamo/replication/transfer/table-contents.ts';
 import { type BuildJob, buildIncomingTable } from '../../../parts/storage/transfer/transfer-job.ts';
-import { type BuildOrder, buildBatch } from '../../keyspace/load/batch-builder.ts';
-import type { LoadRules } from '../../keyspace/load/load-replica.ts';
-import { RecordStamper } from '../../keyspace/load/load-stamp.ts';
+import { type BuildOrder, buildBatch } from '../../keyspace/bulk-load/batch-builder.ts';
+import type { LoadRules } from '../../keyspace/bulk-load/load-replica.ts';
+import { RecordStamper } from '../../keyspace/bulk-load/load-stamp.ts';
 import { OBJECT_FILTER } from './object-filter.ts';
 
 export const runJob: JobBody = async (disk, request, pace) => {

@@ -118,7 +118,10 @@ export function mayLoadOver(
   return keyspace.isLinearizable || present.siblings.every((sibling) => sibling.time <= time);
 }
 
-/** A linearizable keyspace has no deleted keys when a load begins (keyspace/load/load-stamp.ts). */
+/**
+ * A linearizable keyspace has no deleted keys when a load begins
+ * (keyspace/bulk-load/load-stamp.ts).
+ */
 function isDeletedDuringLoad(present: StoredObject, { time }: Load, { writeSet }: BatchKeys) {
   const { context, keyspace } = writeSet;
   if (!keyspace.isLinearizable || present.siblings.length === 0) return false;

@@ -1,9 +1,12 @@
 // Routes through which an import or a restore loads a keyspace as tables. Any node can serve any
-// request of a load. keyspace/load/load-batch.ts describes the format of a batch.
+// request of a load. keyspace/bulk-load/load-batch.ts describes the format of a batch.
 
 import Type from 'typebox';
 import { hasCode } from '../../../base/errors.ts';
-import { BATCH_BYTES_MAX, hasStoredFormats } from '../../../cluster/keyspace/load/load-batch.ts';
+import {
+  BATCH_BYTES_MAX,
+  hasStoredFormats,
+} from '../../../cluster/keyspace/bulk-load/load-batch.ts';
 import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
 import { BatchResponse, LoadResponse } from '../../api/loads.ts';
 import { exactObject, optional } from '../../api/schema.ts';

@@ -1,5 +1,5 @@
 // Routes through which a restore records its begin and its end, so that the same command may
-// continue it (keyspace/load/unfinished-restores.ts).
+// continue it (keyspace/bulk-load/unfinished-restores.ts).
 
 import Type from 'typebox';
 import type { KeyspaceNumber } from '../../../base/ids.ts';

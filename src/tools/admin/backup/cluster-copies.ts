@@ -1,7 +1,6 @@
 // The CLI's client for the backup routes of the HTTP API. Any node can serve them, so a failed
 // request is retried on the next node. A backup thus survives the restart or loss of a node.
 
-import { fetchStatus } from '../cluster-status.ts';
 import type { IncomingMessage } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,7 +11,7 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import {
   type RestoreSurvey,
   unknownDeletesError,
-} from '../../../cluster/keyspace/load/unfinished-restores.ts';
+} from '../../../cluster/keyspace/bulk-load/unfinished-restores.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
@@ -26,12 +25,20 @@ import type {
   Definitions,
   ExistingPolicy,
 } from '../../../server/api/maintenance.ts';
-import type { TopologyResponse } from '../../../server/api/members.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
-import { type HttpFlags, keyspacePath, type Method, openResponse, queryOf, requestJson, resolveHttpUrl } from '../http-request.ts';
+import { fetchStatus } from '../cluster-status.ts';
+import {
+  type HttpFlags,
+  keyspacePath,
+  type Method,
+  openResponse,
+  queryOf,
+  requestJson,
+  resolveHttpUrl,
+} from '../http-request.ts';
 import { addressOf, tlsFor, withProtocol } from '../node-urls.ts';
 import { ReusedConnections } from '../reused-connections.ts';
 import { readBody } from './read-body.ts';
@@ -148,7 +155,7 @@ export class ClusterCopies {
   async readRelease(): Promise<number> {
     // A new cluster records its release only with its first decision.
     for (const endMs = performance.now() + FIRST_DECISION_MS; ; await sleep(PAUSE_MS)) {
-      const { release } = await this.#json<TopologyResponse>('GET', '/v1/topology');
+      const { release } = await this.#json<{ release: number }>('GET', '/v1/topology');
       if (release !== UNNUMBERED_RELEASE || performance.now() > endMs) return release;
     }
   }

@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { type BatchResult, readSections } from '../../../cluster/keyspace/load/load-batch.ts';
+import { type BatchResult, readSections } from '../../../cluster/keyspace/bulk-load/load-batch.ts';
 import { BatchSender } from './batch-sender.ts';
 import { chooseFirstSlot } from './table-load.ts';
 

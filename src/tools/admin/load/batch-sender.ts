@@ -12,7 +12,7 @@ import {
   BatchWriter,
   type LoadedPayload,
   type LoadedString,
-} from '../../../cluster/keyspace/load/load-batch.ts';
+} from '../../../cluster/keyspace/bulk-load/load-batch.ts';
 import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
 import type { Chunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';

@@ -1,9 +1,9 @@
-// The client's side of a load into one keyspace (cluster/keyspace/load/). A load is identified by
-// the time at which it began, so any node can take any of its requests.
+// The client's side of a load into one keyspace (cluster/keyspace/bulk-load/). A load is identified
+// by the time at which it began, so any node can take any of its requests.
 
 import { hasCode } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
-import type { BatchResult } from '../../../cluster/keyspace/load/load-batch.ts';
+import type { BatchResult } from '../../../cluster/keyspace/bulk-load/load-batch.ts';
 import type { BegunLoad, LoadResponse } from '../../../server/api/loads.ts';
 import { type ClusterCopies, isTransient, isUnknownRoute } from '../backup/cluster-copies.ts';
 import { keyspacePath, queryOf } from '../http-request.ts';

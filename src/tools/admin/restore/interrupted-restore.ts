@@ -1,5 +1,5 @@
 // Lets the same command continue an interrupted restore. A restore has the cluster record its
-// source until it ends (cluster/keyspace/load/unfinished-restores.ts). With `--missing` or
+// source until it ends (cluster/keyspace/bulk-load/unfinished-restores.ts). With `--missing` or
 // `--replace`, the record only serves the status, because these options decide on each key.
 
 import { createHash } from 'node:crypto';

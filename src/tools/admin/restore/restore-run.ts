@@ -5,12 +5,12 @@
 // concurrently. A dry run sends the same slots, and the node counts their keys instead of writing
 // them. The slots of an empty keyspace are loaded as tables instead (restore-tables.ts).
 //
-// A continuation keeps the deletes since the first run (keyspace/load/deleted-slots.ts). Where they
-// have left tombstones, it restores with the time of that run. Where they may have been purged, it
-// only counts the absent keys.
+// A continuation keeps the deletes since the first run (keyspace/bulk-load/deleted-slots.ts). Where
+// they have left tombstones, it restores with the time of that run. Where they may have been
+// purged, it only counts the absent keys.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import type { RestoreSurvey } from '../../../cluster/keyspace/load/unfinished-restores.ts';
+import type { RestoreSurvey } from '../../../cluster/keyspace/bulk-load/unfinished-restores.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import { addCounts, countSavedKeys } from '../../../cluster/node/backup-format.ts';
 import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';

@@ -3,7 +3,7 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { badOption, KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
-import type { BatchResult } from '../../../cluster/keyspace/load/load-batch.ts';
+import type { BatchResult } from '../../../cluster/keyspace/bulk-load/load-batch.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import {
   countOutcome,

@@ -1,5 +1,5 @@
-// The keyspaces into which an import or a restore is loading tables (keyspace/load/). Two kinds of
-// background work wait for the end of a load:
+// The keyspaces into which an import or a restore is loading tables (keyspace/bulk-load/). Two
+// kinds of background work wait for the end of a load:
 //
 // - Purges. A tombstone is all that keeps a later batch from bringing a deleted key back, and a
 //   watermark must not cover the dots of a table that is still on its way.

@@ -9,7 +9,7 @@ import {
   type LoadException,
   readEntry,
   readSections,
-} from '../../../../cluster/keyspace/load/load-batch.ts';
+} from '../../../../cluster/keyspace/bulk-load/load-batch.ts';
 import {
   CHUNK_BYTES,
   type Chunk,

@@ -1,12 +1,12 @@
-// Loads as tables (src/cluster/keyspace/load/): what they store, and who notices it.
+// Loads as tables (src/cluster/keyspace/bulk-load/): what they store, and who notices it.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   BATCH_KEYS_MAX,
   BatchWriter,
-} from '../../../../../src/cluster/keyspace/load/load-batch.ts';
-import { ParcelMemory } from '../../../../../src/cluster/keyspace/load/parcel-memory.ts';
+} from '../../../../../src/cluster/keyspace/bulk-load/load-batch.ts';
+import { ParcelMemory } from '../../../../../src/cluster/keyspace/bulk-load/parcel-memory.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../../../../src/dynamo/ring/slot.ts';
 import { BackupChain, registerConsumer } from '../../../../cluster/backup-chain.ts';

@@ -26,8 +26,6 @@ export const BATCH_BYTES_MAX = 40 * 1024 * 1024;
 /** A node holds an object for each key and each string, however few bytes they have. */
 export const BATCH_KEYS_MAX = 500_000;
 const ENTRY_STRINGS_MAX = 100_000;
-/** A collection with a larger payload is sent in chunks. */
-export const PAYLOAD_BYTES_MAX = 4 * 1024 * 1024;
 
 const SECTION_KINDS = ['entries', 'saved-items', 'chunk'] as const;
 const SECTION_HEADER_BYTES = 7;

@@ -7,7 +7,6 @@
 // A load is only a time, by which later writes are recognized (load-stamp.ts). The nodes keep no
 // progress, so any node takes any batch, and a batch may be repeated.
 
-import { Parcels, tooManyBatches } from './parcels.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
@@ -33,6 +32,7 @@ import { findMissingCopies, nameReplicas } from './load-quorum.ts';
 import { LoadReplica } from './load-replica.ts';
 import { chooseLoadTime } from './load-stamp.ts';
 import { ParcelMemory } from './parcel-memory.ts';
+import { Parcels, tooManyBatches } from './parcels.ts';
 import { UnfinishedRestores } from './unfinished-restores.ts';
 
 /** A node works on this many batches that commands have sent to it. A command sends two. */
