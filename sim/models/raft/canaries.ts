@@ -76,7 +76,7 @@ export const CANARIES: Readonly<Record<OracleName | LivenessName, Core>> = {
     raft.log = withEntry(raft.log, entry);
   }),
   'stale read': acknowledgingCommits,
-  'stale holder': (raft, input, view) => step(raft, input, { ...view, holder: undefined }),
+  'stale holder': (raft, input, view) => step(raft, input, { ...view, leaseholder: undefined }),
   'trimmed too early': acknowledgingCommits,
   'no progress': (raft, input, view) => {
     return step(raft, input, { ...view, mayLead: false });

@@ -180,7 +180,7 @@ export function viewOf({ expectsEntries, grant, retained, suspects }: Member): V
     isAlive: (member) => !suspects.includes(member),
     rejectsWrites: () => false,
     expectsEntry: expectsEntries,
-    holder: grant?.holder,
+    leaseholder: grant?.holder,
     epoch: 0,
     fence: 0,
     mayLead: true,

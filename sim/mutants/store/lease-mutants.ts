@@ -14,7 +14,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a grantor sends its put to both peers at once',
     file: RULES,
-    text: 'holder === undefined ? others : [holder]',
+    text: 'leaseholder === undefined ? others : [leaseholder]',
     becomes: 'others',
     oracle: /^(stale read|read goes back)/,
     isSerial: true,
@@ -25,7 +25,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: 'an entry commits without the holder of a lease',
     file: 'src/log/raft/leader.ts',
-    text: 'holder !== undefined && !isLoggedBy(leader, holder, position)',
+    text: 'leaseholder !== undefined && !isLoggedBy(leader, leaseholder, position)',
     becomes: 'false',
   },
   {
@@ -175,12 +175,12 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader does not look for a grant',
     file: 'src/log/leader/log/group.ts',
-    text: 'replica.leases.findActive(group.id)?.grant?.holder',
+    text: 'replica.leases.findActive(group.id)?.grant?.leaseholder',
     becomes: 'undefined',
   },
   {
     name: 'a grant is renewed while an entry waits for the holder',
-    file: 'src/log/leader/log/holder-waits.ts',
+    file: 'src/log/leader/log/leaseholder-waits.ts',
     text: 'this.#leases.findActive(group.id)?.grant',
     becomes: 'undefined',
   },

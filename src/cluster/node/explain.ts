@@ -60,7 +60,7 @@ export interface KeyExplanation {
 
 /** The read lease that this node holds or has granted. */
 export interface LeaseReport {
-  readonly holder: MemberIndex;
+  readonly leaseholder: MemberIndex;
   readonly isReadLocal: boolean;
 }
 
@@ -154,21 +154,21 @@ async function explainMergedValue(
   return { verdicts: fates, envelope, entries: judgeEntries(only) };
 }
 
-/** A read may repair replicas, so it follows their reports, and only a holder tries it. */
+/** A read may repair replicas, so it follows their reports, and only a leaseholder tries it. */
 async function reportLease(
   { replica, view }: LogContext,
   at: KeyAt,
   read: ReadKey,
 ): Promise<LeaseReport | undefined> {
   const { grant, held } = replica.leases.findActiveAt(at) ?? {};
-  if (!held?.isRunning) return grant && { holder: grant.holder, isReadLocal: false };
+  if (!held?.isRunning) return grant && { leaseholder: grant.leaseholder, isReadLocal: false };
   try {
     const outcome = await read();
     const isReadLocal = 'receipt' in outcome && outcome.receipt.nodes.length === 1;
-    return { holder: view.self, isReadLocal };
+    return { leaseholder: view.self, isReadLocal };
   } catch (error) {
     if (!(error instanceof KvorumError)) throw error;
-    return { holder: view.self, isReadLocal: false };
+    return { leaseholder: view.self, isReadLocal: false };
   }
 }
 

@@ -132,7 +132,9 @@ export function explanationOf(
     hintsFor,
     writes,
     isAgreed: isAgreed(replicas),
-    ...(lease && { lease: { holder: map.nameOf(lease.holder), isReadLocal: lease.isReadLocal } }),
+    ...(lease && {
+      lease: { holder: map.nameOf(lease.leaseholder), isReadLocal: lease.isReadLocal },
+    }),
     ...(envelope && { collection: explainCollection(envelope) }),
     ...(entries && { merge: explainMerge(map, entries) }),
     ...(intent && { transaction: explainTransaction(map, intent) }),

@@ -16,11 +16,11 @@ export type UnbatchedReason =
   | 'forwarding';
 
 export interface LeaseCounters {
-  /** Number of reads that this node has answered alone, as the holder of a lease. */
+  /** Number of reads that this node has answered alone, as the leaseholder. */
   localReads: number;
   /**
    * The leases that this node has acquired, the grants that it has revoked, and the grants that
-   * have ended while a write had waited long for the holder.
+   * have ended while a write had waited long for the leaseholder.
    */
   readonly events: Record<'acquired' | 'revoked' | 'late', number>;
 }

@@ -77,7 +77,7 @@ export interface OutgoingRequest {
   readonly leavesAtOnce?: boolean;
   /**
    * Whether the request ends a lease. It then also travels on a connection without other traffic,
-   * even to a member that seems to be down, so that a paused holder finds it when it resumes.
+   * even to a member that seems to be down, so that a paused leaseholder finds it when it resumes.
    */
   readonly isRevocation?: boolean;
 }

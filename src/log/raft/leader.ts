@@ -215,9 +215,9 @@ function followMajority({ raft, view }: Step, leader: Leader): void {
 function isCommittable({ raft, view }: Step, leader: Leader, { position }: LogEntry): boolean {
   // An entry of an earlier term is committed only together with an entry of this term.
   if (termOf(position) !== raft.log.term) return false;
-  // The holder of a read lease answers alone, so it must mark the keys before anybody sees them.
-  const { holder } = view;
-  if (holder !== undefined && !isLoggedBy(leader, holder, position)) return false;
+  // The leaseholder answers alone, so it must mark the keys before anybody sees them.
+  const { leaseholder } = view;
+  if (leaseholder !== undefined && !isLoggedBy(leader, leaseholder, position)) return false;
   const holders = new Tally();
   if (leader.own.matched >= position) holders.add(isTrusted(raft, view));
   else holders.addMissing(raft.self, view);

@@ -134,7 +134,7 @@ export interface View extends Membership {
   /** Whether this node leads, and has commands that are likely to give another entry soon. */
   readonly expectsEntry: boolean;
   /** The member to which this node has granted a read lease (register/lease-rules.ts). */
-  readonly holder?: MemberIndex | undefined;
+  readonly leaseholder?: MemberIndex | undefined;
   /** The epoch of this node's topology. */
   readonly epoch: number;
   /** This node has durably promised to elect no leader in the terms up to this one. */

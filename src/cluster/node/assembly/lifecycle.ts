@@ -23,7 +23,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
     topology: node.learner,
     foreignClusters: node.foreignClusters,
     addressGuard: node.addressGuard,
-    leaseHolders: [node.replication, node.servers],
+    leaseholders: [node.replication, node.servers],
   };
   await node.feed.retention.load();
   await node.intents.search();

@@ -117,7 +117,7 @@ export interface MessageHandlers {
   readonly topology: Pick<TopologyLearner, 'observeEpoch' | 'adopt'>;
   readonly foreignClusters: Pick<ForeignClusters, 'handleFrame'>;
   readonly addressGuard: AddressGuard;
-  readonly leaseHolders: readonly { endLeasesFrom(grantor: MemberIndex): void }[];
+  readonly leaseholders: readonly { endLeasesFrom(grantor: MemberIndex): void }[];
 }
 
 export interface PeerCounters {
@@ -491,7 +491,7 @@ export class RemotePeers implements Peers, Receiver {
   onHangUp(peer: Address): void {
     const member = this.#dependencies.map.memberAt(peer);
     if (member === undefined) return;
-    for (const holder of this.#handlers?.leaseHolders ?? []) holder.endLeasesFrom(member);
+    for (const holder of this.#handlers?.leaseholders ?? []) holder.endLeasesFrom(member);
   }
 
   #giveUpRequestsTo(member: MemberIndex): void {

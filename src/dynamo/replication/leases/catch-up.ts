@@ -1,9 +1,9 @@
-// Finds the slots in which a new holder has every earlier write, and no write that the grantors
-// lack. From the grants on, it gets each write first, so such a slot stays complete.
+// Finds the slots in which a new leaseholder has every earlier write, and no write that the
+// grantors lack. From the grants on, it gets each write first, so such a slot stays complete.
 //
 // On a healthy cluster the hash trees are equal, except for the slots with writes in flight, which
-// a comparison of baselines decides. Hints and anti-entropy bring the writes that the holder has
-// really missed, and a later pass notices that.
+// a comparison of baselines decides. Hints and anti-entropy bring the writes that the leaseholder
+// has really missed, and a later pass notices that.
 
 import { messageOf } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';

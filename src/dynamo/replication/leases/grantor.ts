@@ -13,7 +13,7 @@ import { Grant, type StoreTimes } from '../replica/leases/grant.ts';
 import type { GroupLease } from '../replica/leases/group-lease.ts';
 import { WriteDelays } from './write-delays.ts';
 
-/** After a holder has delayed a write for long, the group gets no lease for this time. */
+/** After a leaseholder has delayed a write for long, the group gets no lease for this time. */
 const LATE_HOLDER_PAUSE_MS = 2_000;
 /**
  * A node does not ask for this time after a member has reported as many reads. So with clients on
@@ -23,7 +23,7 @@ const RIVAL_PAUSE_MS = 750;
 
 export class Grantor {
   readonly #context: ReplicationContext;
-  /** How each member has delayed this node's writes, as the holder of any lease. */
+  /** How each member has delayed this node's writes, as the leaseholder of any lease. */
   readonly #delays: WriteDelays[] = [];
 
   constructor(context: ReplicationContext) {
@@ -42,11 +42,13 @@ export class Grantor {
       return decided(false);
     }
     if (this.#delays[sender]?.isPenalized(nowMs)) return decided(false);
-    if (isRenewal) return decided(grant?.holder === sender && grant.id === id && grant.tryRenew());
+    if (isRenewal)
+      return decided(grant?.leaseholder === sender && grant.id === id && grant.tryRenew());
     const isFree = grant === undefined && held === undefined;
     if (!isFree || nowMs < group.grantsFromMs || view.isSlow(sender)) return decided(false);
     this.#begin(group, sender, id);
-    // The holder may lack entries that were committed before. Its comparison finds their objects.
+    // The leaseholder may lack entries that were committed before. Its comparison finds their
+    // objects.
     const options = { sender, includesDropped: true, mayMissIntents: false };
     const applying = replica.marks.whenAllApplied(group.id.keyspace, options);
     if (applying === undefined) return decided(true);
@@ -56,33 +58,36 @@ export class Grantor {
     );
   }
 
-  #begin(group: GroupLease, holder: MemberIndex, id: number): void {
+  #begin(group: GroupLease, leaseholder: MemberIndex, id: number): void {
     const { clock, peers, replica, requestMs } = this.#context;
     const { events } = replica.leases.counters;
-    const delays = (this.#delays[holder] ??= new WriteDelays());
+    const delays = (this.#delays[leaseholder] ??= new WriteDelays());
     const onStored = (times: StoreTimes) => {
       if (delays.record(times)) events.late += 1;
     };
     const requestEnd = async () => {
       events.revoked += 1;
       const request = { kind: 'revoke-lease', group: group.id } as const;
-      const response = await callPeer(peers, holder, request, requestMs, { isRevocation: true });
-      // A holder that does not respond may only be paused or cut off, so its lease must expire.
+      const response = await callPeer(peers, leaseholder, request, requestMs, {
+        isRevocation: true,
+      });
+      // A leaseholder that does not respond may only be paused or cut off, so its lease must
+      // expire.
       if (response.kind === 'lease-ended') grant.end();
     };
     const onEnd = () => {
-      if (grant.isHolderLate) {
+      if (grant.isLeaseholderLate) {
         const { waitedMs } = grant;
         const nowMs = clock.monotonicMs();
         events.late += 1;
-        delays.record({ sinceMs: nowMs - waitedMs, holderMs: waitedMs, otherMs: 0 });
+        delays.record({ sinceMs: nowMs - waitedMs, leaseholderMs: waitedMs, otherMs: 0 });
         group.grantsFromMs = nowMs + LATE_HOLDER_PAUSE_MS;
       }
       group.grant = undefined;
       replica.leases.update(group);
     };
-    const grant: Grant = new Grant(clock, { holder, id, requestEnd, onEnd, onStored });
-    peers.prepareRevocation(holder);
+    const grant: Grant = new Grant(clock, { leaseholder, id, requestEnd, onEnd, onStored });
+    peers.prepareRevocation(leaseholder);
     group.grant = grant;
     replica.leases.update(group);
   }

@@ -20,7 +20,7 @@ import type { Comparison } from '../repair/comparison.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { GroupLease } from '../replica/leases/group-lease.ts';
 import { Grantor } from './grantor.ts';
-import { Holder } from './holder.ts';
+import { Leaseholder } from './leaseholder.ts';
 
 export interface LeaseDependencies {
   readonly comparison: Comparison;
@@ -34,7 +34,7 @@ const REFUSED: LeaseReply = { kind: 'lease-decided', isGranted: false };
 export class Leases {
   readonly #context: ReplicationContext;
   readonly #dependencies: LeaseDependencies;
-  readonly #holder: Holder;
+  readonly #leaseholder: Leaseholder;
   readonly #grantor: Grantor;
   #hasReportedRelease = false;
   #isClosed = false;
@@ -43,7 +43,7 @@ export class Leases {
     this.#context = context;
     this.#dependencies = dependencies;
     const isReady = (group: GroupLease) => this.#isReady(group);
-    this.#holder = new Holder(context, { comparison: dependencies.comparison, isReady });
+    this.#leaseholder = new Leaseholder(context, { comparison: dependencies.comparison, isReady });
     this.#grantor = new Grantor(context);
     context.replica.leases.onDemand = (group) => this.#onDemand(group);
   }
@@ -66,7 +66,8 @@ export class Leases {
     if (request.kind === 'request-lease') return this.#decide(request, sender);
     const group = this.#context.replica.leases.findActive(request.group);
     if (request.kind === 'revoke-lease') group?.held?.end();
-    else if (group?.grant?.holder === sender && group.grant.id === request.id) group.grant.end();
+    else if (group?.grant?.leaseholder === sender && group.grant.id === request.id)
+      group.grant.end();
     return ENDED;
   }
 
@@ -85,7 +86,7 @@ export class Leases {
 
   #onDemand(group: GroupLease): void {
     const { log, view } = this.#context;
-    if (view.hasRelease(EXPIRY_NOTICE_RELEASE)) this.#holder.acquire(group);
+    if (view.hasRelease(EXPIRY_NOTICE_RELEASE)) this.#leaseholder.acquire(group);
     else if (!this.#hasReportedRelease) {
       this.#hasReportedRelease = true;
       log.info('no read leases until all members are upgraded', {});

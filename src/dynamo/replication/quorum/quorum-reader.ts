@@ -183,12 +183,12 @@ export class QuorumReader {
     // A new head would leave a replica unable to serve the string whose older pages it has. The log
     // has put the head on a majority, so no later quorum needs the repair.
     const isHead = object.siblings.length === 1 && isPagedString(object.siblings[0]!);
-    if (quorum.got > 1 && !isHead && !this.#mayBypassHolder(task)) this.#repair(task, object);
+    if (quorum.got > 1 && !isHead && !this.#mayBypassLeaseholder(task)) this.#repair(task, object);
     return { kind: 'read', object, isOwn: object === own, members: quorum.answered, hasExpiryMark };
   }
 
   /** A read that has not waited for tentative puts must not spread them (lease-rules.ts). */
-  #mayBypassHolder({ at, keyspace, options }: ReadTask): boolean {
+  #mayBypassLeaseholder({ at, keyspace, options }: ReadTask): boolean {
     if (!options.isForWrite && isMajorityRead(keyspace, options.need)) return false;
     return this.#context.replica.leases.findActiveAt(at) !== undefined;
   }

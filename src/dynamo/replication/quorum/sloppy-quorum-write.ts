@@ -14,8 +14,8 @@
 // Reads go to primaries only. As long as the remaining primaries can provide W copies, the write
 // therefore waits for them, even if a fallback responded sooner.
 //
-// While this node has granted a read lease, the holder gets the write before any other node does
-// (holder-first.ts).
+// While this node has granted a read lease, the leaseholder gets the write before any other node
+// does (leaseholder-first.ts).
 //
 // A subclass supplies the request and reads the replicas' reports: ReplicatedWrite for one object,
 // and PutBatch for the puts of the fast path.
@@ -34,7 +34,7 @@ import { isMetBy, type QuorumRequirement } from '../../protocol/quorum-requireme
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DeadlineSweep, PendingWrite } from './deadline-sweep.ts';
 import { GrowingReceipt } from './growing-receipt.ts';
-import { HolderFirst } from './holder-first.ts';
+import { LeaseholderFirst } from './leaseholder-first.ts';
 import { takeFallback } from './located-key.ts';
 import { WriteQuorum } from './write-quorum.ts';
 
@@ -72,10 +72,10 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   #primariesTimer: Timer | undefined;
   /** Whether the write has its W copies, and waits for no further primary. */
   #isStored = false;
-  /** Defined while the write waits for the holder of a lease. */
-  #holderFirst: HolderFirst | undefined;
+  /** Defined while the write waits for the leaseholder. */
+  #leaseholderFirst: LeaseholderFirst | undefined;
   /** The last such wait, once it is over. */
-  #endedWait: HolderFirst | undefined;
+  #endedWait: LeaseholderFirst | undefined;
 
   constructor(context: ReplicationContext, options: SloppyQuorumOptions) {
     const { view } = context;
@@ -90,7 +90,9 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
     const { view } = this.context;
     const { holders, need } = this.#options;
     const near = holders.filter((member) => areLocal(view, [member]) && view.isAlive(member));
-    return this.#holderFirst === undefined && isMetBy(need, near, view) ? 'deferred' : 'urgent';
+    return this.#leaseholderFirst === undefined && isMetBy(need, near, view)
+      ? 'deferred'
+      : 'urgent';
   }
 
   /** The client gets its outcome on time, while the write goes on to another data center. */
@@ -125,15 +127,15 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
       return;
     }
     const resume = (hasEnded: boolean) => {
-      this.#holderFirst = undefined;
+      this.#leaseholderFirst = undefined;
       this.#endedWait = wait;
       // After a change of the topology, the write may have to wait for a further grant.
       if (hasEnded && wait.later.length > 0) this.sendToPrimaries(wait.later, via);
       else if (wait.later.length > 0) this.#send(wait.later, via);
       for (const [member, response] of wait.failures) this.onResponse(member, response);
     };
-    const wait = new HolderFirst(grant, this.context.clock, { members, resume });
-    this.#holderFirst = wait;
+    const wait = new LeaseholderFirst(grant, this.context.clock, { members, resume });
+    this.#leaseholderFirst = wait;
     if (wait.first.length > 0) this.#send(wait.first, via);
   }
 
@@ -155,7 +157,7 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   /** Counts a primary's copy, or turns to a fallback if the primary has not stored it. */
   onResponse(primary: MemberIndex, response: PeerResponse): void {
     const isStored = confirmsCopy(response, this.request);
-    if (this.#holderFirst?.holdsBack(primary, response, isStored)) return;
+    if (this.#leaseholderFirst?.holdsBack(primary, response, isStored)) return;
     if (isStored) this.#endedWait?.noteStoredBy(primary);
     if (!isStored) {
       // The local copy may stay ahead of both other primaries.
@@ -240,7 +242,7 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
 
   #conclude(): void {
     if (!this.isDecided()) this.#maybeDecide();
-    if (this.isDecided()) this.#holderFirst?.noteDecided();
+    if (this.isDecided()) this.#leaseholderFirst?.noteDecided();
     if (!this.quorum.isComplete()) return;
     this.receipt.settle();
     this.onComplete();

@@ -1,5 +1,5 @@
 // Where a change of a local copy comes from. Every change names its source (replica/replica.ts),
-// because that decides whether the holder of a lease is certain to have it (lease-rules.ts).
+// because that decides whether the leaseholder is certain to have it (lease-rules.ts).
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 

@@ -1,20 +1,21 @@
 // The rules by which one primary of a replica group, the _holder_, answers reads alone. The two
 // other primaries, the _grantors_, promise for a short time that no client learns of a write which
-// the holder lacks. replication/leases/ keeps that state, and sim/models/ checks these rules.
+// the leaseholder lacks. replication/leases/ keeps that state, and sim/models/ checks these rules.
 //
-//   a put of a grantor    n2 ──► holder ──► n2 ──► n3   It is tentative until the holder has it.
-//   an entry of the log   It commits only when the holder has logged it, and so marks its keys.
+//   a put of a grantor    n2 ──► leaseholder ──► n2 ──► n3   It is tentative until it returns.
+//   an entry of the log   It commits only when the leaseholder has logged it and marked its keys.
 //   any other change      The grantor revokes the lease, and shows no copy until that is done.
-//   earlier writes        The holder confirms the reads of a slot until a comparison ends equal.
+//   earlier writes        The leaseholder confirms a slot's reads until a comparison ends equal.
 //
-// It would not be enough for a put to wait for the holder. If both grantors had it first, they
-// would confirm a read of it, and the holder could return the older value afterwards.
+// It would not be enough for a put to wait for the leaseholder. If both grantors had it first, they
+// would confirm a read of it, and the leaseholder could return the older value afterwards.
 //
-// The holder is never ahead of a majority either. A copy from a grantor is on two primaries, and
-// its own put is tentative until a grantor has it. Any other change ends the lease.
+// The leaseholder is never ahead of a majority either. A copy from a grantor is on two primaries,
+// and its own put is tentative until a grantor has it. Any other change ends the lease.
 //
-// The pause of a virtual machine stops both clocks of the holder. So a grantor revokes a lease
-// before it expires, and the holder reads its sockets before each command (flow/held-input.ts).
+// The pause of a virtual machine stops both clocks of the leaseholder. So a grantor revokes a lease
+// before it expires, and the leaseholder reads its sockets before each command
+// (flow/held-input.ts).
 //
 // Sources: Gray, Cheriton: "Leases" (SOSP 1989). Moraru, Andersen, Kaminsky: "Paxos Quorum Leases"
 // (SoCC 2014). Baker et al.: "Megastore" (CIDR 2011), for the slots that a replica has completely.
@@ -26,11 +27,13 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
 import { isSettledByOnePeer } from './put-rules.ts';
 
-/** How long a holder uses a lease, from the time of its request. */
+/** How long a leaseholder uses a lease, from the time of its request. */
 export const LEASE_MS = 175;
 /** How long a grantor honors it, from the arrival of the request. */
 export const HONORED_MS = lengthenByDrift(LEASE_MS);
-/** A grant lasts at least this long after its revocation, unless the holder confirms the end. */
+/**
+ * A grant lasts at least this long after its revocation, unless the leaseholder confirms the end.
+ */
 export const NOTICE_MS = HONORED_MS - LEASE_MS;
 /** A grantor renews no lease for which a write has waited this long, so none waits for 0.3 s. */
 export const PATIENCE_MS = 70;
@@ -59,13 +62,13 @@ export function isLeaseRunning(asked: ClockReading, now: ClockReading): boolean 
   return now.monotonicMs - asked.monotonicMs < LEASE_MS && now.wallMs - asked.wallMs < LEASE_MS;
 }
 
-/** What a holder knows about a copy for which it may vouch (read-rules.ts). */
+/** What a leaseholder knows about a copy for which it may vouch (read-rules.ts). */
 export interface HeldCopy {
   /** Whether both grantors have granted the lease without a gap, and it is still running. */
   readonly isLeased: boolean;
   /** Whether the slot has been equal on all three primaries since the lease began. */
   readonly isComplete: boolean;
-  /** Whether a put of the holder itself may still be repeated, or is on no other primary. */
+  /** Whether a put of the leaseholder itself may still be repeated, or is on no other primary. */
   readonly isTentative: boolean;
   readonly isDurable: boolean;
   /** See isNearExpiry(). */
@@ -84,13 +87,13 @@ export function isNearExpiry(expiresAt: number, nowMs: number): boolean {
 
 /**
  * Returns the primaries to which a coordinator may send a write at once. The other primaries and
- * the fallbacks get it when `holder` has stored it, or when the grant has ended.
+ * the fallbacks get it when `leaseholder` has stored it, or when the grant has ended.
  */
 export function chooseFirstReceivers(
   others: readonly MemberIndex[],
-  holder: MemberIndex | undefined,
+  leaseholder: MemberIndex | undefined,
 ): readonly MemberIndex[] {
-  return holder === undefined ? others : [holder];
+  return leaseholder === undefined ? others : [leaseholder];
 }
 
 /** The requests that a primary gets for a group in a second. */

@@ -472,7 +472,7 @@ export class Replica {
 
   /**
    * Resolves when a change may be acknowledged: it is as durable as the keyspace requires, and no
-   * holder of a lease can miss it. Returns undefined if that is so already. `slot` limits the
+   * leaseholder can miss it. Returns undefined if that is so already. `slot` limits the
    * wait to the lease of its replica group.
    */
   whenVisible(keyspace: Keyspace, written: WriteDurability, slot?: Slot): MaybePromise<void> {

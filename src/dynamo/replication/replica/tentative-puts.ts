@@ -3,8 +3,8 @@
 // pending at that moment, and merges the last attempt of that put into what it has taken. It never
 // looks at the local copy again, so a key that is written all the time starves nobody.
 //
-// While this node revokes a lease because the holder lacks a write, all its copies of the group
-// count as tentative (register/lease-rules.ts).
+// While this node revokes a lease because the leaseholder lacks a write, all its copies of the
+// group count as tentative (register/lease-rules.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';

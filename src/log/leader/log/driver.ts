@@ -34,7 +34,7 @@ import { AbridgedAppends } from './abridged-appends.ts';
 import { Applier } from './apply.ts';
 import { isFarAppend, shareAppends } from './far-appends.ts';
 import type { Candidacy, Group } from './group.ts';
-import { HolderWaits } from './holder-waits.ts';
+import { LeaseholderWaits } from './leaseholder-waits.ts';
 import type { LogContext } from './log-context.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 
@@ -58,7 +58,7 @@ export class Driver {
   readonly #context: LogContext;
   readonly #replies: RememberedReplies;
   readonly #applier: Applier;
-  readonly #holderWaits: HolderWaits;
+  readonly #leaseholderWaits: LeaseholderWaits;
   /** The groups that have something to send at the end of the event-loop tick. */
   #sending = new Set<Group>();
   /** The groups that get the next tick of each pace. */
@@ -72,9 +72,13 @@ export class Driver {
     this.#context = context;
     this.#replies = replies;
     this.#applier = new Applier(context, (group) => this.step(group, { kind: 'apply-paused' }));
-    this.#holderWaits = new HolderWaits(context.replica.leases, context.clock, (group) => {
-      this.step(group, { kind: 'tick', pace: 'fast' });
-    });
+    this.#leaseholderWaits = new LeaseholderWaits(
+      context.replica.leases,
+      context.clock,
+      (group) => {
+        this.step(group, { kind: 'tick', pace: 'fast' });
+      },
+    );
     this.appends = new AbridgedAppends(context);
   }
 
@@ -103,7 +107,7 @@ export class Driver {
     if (isSkipping) group.skipped = raft.applied;
     if (raft.log !== log) this.#recordLoggedTime(group, lastOf(log));
     if (hasOtherMarks) this.#updateMarks(group, isSkipping);
-    this.#holderWaits.follow(group);
+    this.#leaseholderWaits.follow(group);
     this.#schedule(group);
     let hasSentFar = false;
     for (const action of actions) {

@@ -190,8 +190,8 @@ function createView({ clock, logs, replica, view }: LogContext, group: Group): V
     get expectsEntry() {
       return group.leadership?.expectsEntry === true;
     },
-    get holder() {
-      return replica.leases.findActive(group.id)?.grant?.holder;
+    get leaseholder() {
+      return replica.leases.findActive(group.id)?.grant?.leaseholder;
     },
     get epoch() {
       return view.epoch;

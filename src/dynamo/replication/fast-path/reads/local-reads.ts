@@ -2,7 +2,7 @@
 // batch that other replicas confirm (get-batch.ts). The reply to a read of a plain value is
 // prepared at once, without an allocation. Any other read keeps its outcome in a ClientRead.
 //
-// The holder of a lease needs no batch for most copies (register/lease-rules.ts).
+// The leaseholder needs no batch for most copies (register/lease-rules.ts).
 
 import { ByteSpan } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';

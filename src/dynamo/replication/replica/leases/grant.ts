@@ -1,28 +1,29 @@
-// This node's promise that no client learns of a write which the holder of a lease lacks
-// (register/lease-rules.ts). Writes bypass the holder only after end().
+// This node's promise that no client learns of a write which the leaseholder lacks
+// (register/lease-rules.ts). Writes bypass the leaseholder only after end().
 //
-//   running ──► revoked ──► ended      The holder has confirmed the end, or the time is up.
-//      └──────────────────────┘        The holder has released the lease.
+//   running ──► revoked ──► ended      The leaseholder has confirmed the end, or the time is up.
+//      └──────────────────────┘        The leaseholder has released the lease.
 //
-// A grant that is not renewed in time is revoked too, because the holder's clocks may stand still.
+// A grant that is not renewed in time is revoked too, because the leaseholder's clocks may stand
+// still.
 
 import type { Clock, Timer } from '../../../../base/host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { HONORED_MS, NOTICE_MS, PATIENCE_MS } from '../../register/lease-rules.ts';
 
-/** How long the holder and the other grantor have taken to store the same write. */
+/** How long the leaseholder and the other grantor have taken to store the same write. */
 export interface StoreTimes {
-  /** The monotonic time at which the write began to wait for the holder. */
+  /** The monotonic time at which the write began to wait for the leaseholder. */
   readonly sinceMs: number;
-  readonly holderMs: number;
+  readonly leaseholderMs: number;
   readonly otherMs: number;
 }
 
 export interface GrantOptions {
-  readonly holder: MemberIndex;
-  /** The holder's number for the lease. */
+  readonly leaseholder: MemberIndex;
+  /** The leaseholder's number for the lease. */
   readonly id: number;
-  /** Asks the holder to stop. It must not call end() synchronously. */
+  /** Asks the leaseholder to stop. It must not call end() synchronously. */
   requestEnd(): void;
   /** Called before the waiting writes continue. */
   onEnd(): void;
@@ -30,9 +31,9 @@ export interface GrantOptions {
 }
 
 export class Grant {
-  readonly holder: MemberIndex;
+  readonly leaseholder: MemberIndex;
   readonly id: number;
-  /** Whether a local copy may have a write that the holder will not get in time. */
+  /** Whether a local copy may have a write that the leaseholder will not get in time. */
   isWithholding = false;
   readonly #clock: Clock;
   readonly #options: GrantOptions;
@@ -44,7 +45,7 @@ export class Grant {
   #timer: Timer;
 
   constructor(clock: Clock, options: GrantOptions) {
-    this.holder = options.holder;
+    this.leaseholder = options.leaseholder;
     this.id = options.id;
     this.#clock = clock;
     this.#options = options;
@@ -60,26 +61,26 @@ export class Grant {
     return this.#ending.promise;
   }
 
-  /** For how long the oldest waiting write has waited for the holder. */
+  /** For how long the oldest waiting write has waited for the leaseholder. */
   get waitedMs(): number {
     const [sinceMs] = this.#waiting.values();
     return sinceMs === undefined ? 0 : this.#clock.monotonicMs() - sinceMs;
   }
 
-  get isHolderLate(): boolean {
+  get isLeaseholderLate(): boolean {
     return this.waitedMs >= PATIENCE_MS;
   }
 
   /** Returns whether the grant was extended. */
   tryRenew(): boolean {
-    if (!this.isRunning || this.isHolderLate) return false;
+    if (!this.isRunning || this.isLeaseholderLate) return false;
     this.#untilMs = this.#clock.monotonicMs() + HONORED_MS;
     return true;
   }
 
   /**
-   * Registers a write that waits for the holder, and returns the monotonic time. `resume` is called
-   * if the grant ends first.
+   * Registers a write that waits for the leaseholder, and returns the monotonic time. `resume` is
+   * called if the grant ends first.
    */
   addWaiter(resume: () => void): number {
     const nowMs = this.#clock.monotonicMs();
@@ -109,7 +110,7 @@ export class Grant {
     this.revoke();
   }
 
-  /** Call this only when the holder has stopped using the lease. */
+  /** Call this only when the leaseholder has stopped using the lease. */
   end(): void {
     if (this.#state === 'ended') return;
     this.#state = 'ended';

@@ -15,7 +15,7 @@ import { allowsLeases } from '../../register/lease-rules.ts';
 import type { BaseContext } from '../base-context.ts';
 import { GroupLease } from './group-lease.ts';
 
-/** With a shorter timeout, readers would stop waiting for a put before its holder has it. */
+/** With a shorter timeout, readers would stop waiting for a put before its leaseholder has it. */
 const REQUEST_MS_MIN = 1_000;
 
 export class LeaseTable {
@@ -114,7 +114,7 @@ export class LeaseTable {
     for (const group of this.#active) end(group);
   }
 
-  /** Whether no client may see a copy of the slot yet, because the holder may lack it. */
+  /** Whether no client may see a copy of the slot yet, because the leaseholder may lack it. */
   isWithheld(at: SlotAt): boolean {
     for (const group of this.#active) {
       if (group.grant?.isWithholding && this.covers(group, at)) return true;
@@ -123,8 +123,9 @@ export class LeaseTable {
   }
 
   /**
-   * Resolves when no holder can miss a change that this node has made so far in the keyspace, or
-   * in the group of `slot`, apart from its tentative puts. Returns undefined if that is so already.
+   * Resolves when no leaseholder can miss a change that this node has made so far in the keyspace,
+   * or in the group of `slot`, apart from its tentative puts. Returns undefined if that is so
+   * already.
    */
   whenRevoked(keyspace: KeyspaceNumber, slot: Slot | undefined): Promise<undefined> | undefined {
     let endings: Promise<void>[] | undefined;

@@ -12,7 +12,7 @@ import type { GroupLease } from '../replica/leases/group-lease.ts';
 import { HeldLease } from '../replica/leases/held-lease.ts';
 import { catchUp } from './catch-up.ts';
 
-export interface HolderDependencies {
+export interface LeaseholderDependencies {
   readonly comparison: Comparison;
   isReady(group: GroupLease): boolean;
 }
@@ -32,13 +32,13 @@ interface Tenure {
   usedMs: number;
 }
 
-export class Holder {
+export class Leaseholder {
   readonly #context: ReplicationContext;
-  readonly #dependencies: HolderDependencies;
+  readonly #dependencies: LeaseholderDependencies;
   readonly #tenures = new Map<GroupLease, Tenure>();
   #timer: Timer | undefined;
 
-  constructor(context: ReplicationContext, dependencies: HolderDependencies) {
+  constructor(context: ReplicationContext, dependencies: LeaseholderDependencies) {
     this.#context = context;
     this.#dependencies = dependencies;
   }

@@ -1,5 +1,5 @@
-// Tells a grant of this node that entries wait for the holder of the lease (raft/leader.ts). The
-// grant then is not renewed for a holder that is late, and its end lets the entries commit.
+// Tells a grant of this node that entries wait for the leaseholder (raft/leader.ts). The
+// grant then is not renewed for a leaseholder that is late, and its end lets the entries commit.
 
 import type { Clock } from '../../../base/host/host.ts';
 import type { Grant } from '../../../dynamo/replication/replica/leases/grant.ts';
@@ -18,7 +18,7 @@ interface Wait {
   otherLoggedMs: number | undefined;
 }
 
-export class HolderWaits {
+export class LeaseholderWaits {
   readonly #leases: LeaseTable;
   readonly #clock: Clock;
   readonly #onGrantEnd: (group: Group) => void;
@@ -43,7 +43,7 @@ export class HolderWaits {
     const position = lastOf(log);
     if (leader === undefined || committed === position) return;
     const grant = this.#leases.findActive(group.id)?.grant;
-    if (grant === undefined || isLoggedBy(leader, grant.holder, position)) return;
+    if (grant === undefined || isLoggedBy(leader, grant.leaseholder, position)) return;
     const resume = () => {
       this.#waits.delete(group);
       this.#onGrantEnd(group);
@@ -52,15 +52,21 @@ export class HolderWaits {
     this.#waits.set(group, { grant, position, resume, sinceMs, otherLoggedMs: undefined });
   }
 
-  /** Returns whether the holder has logged the entry, and then reports the times to the grant. */
+  /**
+   * Returns whether the leaseholder has logged the entry, and then reports the times to the grant.
+   */
   #measure(wait: Wait, leader: Leader): boolean {
     const { grant, position, sinceMs } = wait;
     if (!leader.followers.some(({ matched }) => matched >= position)) return false;
     const nowMs = this.#clock.monotonicMs();
-    // If the holder is the first, the other grantor needs at least as long.
+    // If the leaseholder is the first, the other grantor needs at least as long.
     wait.otherLoggedMs ??= nowMs;
-    if (!isLoggedBy(leader, grant.holder, position)) return false;
-    grant.noteStored({ sinceMs, holderMs: nowMs - sinceMs, otherMs: wait.otherLoggedMs - sinceMs });
+    if (!isLoggedBy(leader, grant.leaseholder, position)) return false;
+    grant.noteStored({
+      sinceMs,
+      leaseholderMs: nowMs - sinceMs,
+      otherMs: wait.otherLoggedMs - sinceMs,
+    });
     return true;
   }
 }
