@@ -12,7 +12,7 @@ import { RespConnection } from '../client/resp-connection.ts';
 
 /**
  * Returns the cluster UUID of the node at a Redis or HTTP address, without logging in. A cluster
- * has none until all its members have been upgraded. Rejects with UNREACHABLE or NO_ANSWER.
+ * has none until all its members have connected. Rejects with UNREACHABLE or NO_ANSWER.
  */
 export async function readClusterUuid(
   address: Address,

@@ -1,6 +1,7 @@
-// Measures a keyspace that may be gathered or spread (partition-policy.ts). The
-// storage engine knows no size by keyspace, and a count of keys says nothing about large values and
-// collections. So every live node scans its copies, and stops when they alone exceed a limit.
+// Measures a keyspace that may be gathered or spread (partition-policy.ts). Every live node scans
+// its copies, and stops when they alone exceed a limit. The engine's measureBytes() would not do,
+// because it may count a key once for each memtable and recent table that has it. A small but busy
+// job queue could then pass for large, although it gains most from being gathered.
 
 import type { Clock } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';

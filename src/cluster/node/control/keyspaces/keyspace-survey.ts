@@ -148,7 +148,7 @@ export class SurveyResult {
 
   /** Returns an upper bound for one copy of any keyspace with this many copies on these nodes. */
   boundSize(nodes: readonly string[], copies: number): number {
-    const sizes = new Map(this.#reports.map(({ disk }) => [disk?.node, disk?.dataBytes]));
+    const sizes = new Map(this.#reports.map(({ disk }) => [disk.node, disk.dataBytes]));
     return nodes.reduce((sum, node) => sum + (sizes.get(node) ?? Infinity), 0) / copies;
   }
 
