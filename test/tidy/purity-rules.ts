@@ -55,6 +55,7 @@ const PURE: readonly string[] = [
   'src/dynamo/protocol/write-guard.ts',
   'src/log/leader/leadership/batch-size.ts',
   'src/log/leader/check/check-quorum.ts',
+  'src/base/lists/binary-heap.ts',
   'src/base/lists/bisect.ts',
   'src/base/lists/sums.ts',
   'src/base/lists/short-lists.ts',

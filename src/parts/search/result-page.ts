@@ -4,9 +4,9 @@
 // fails.
 
 import { assert } from '../../base/assert.ts';
+import { BinaryHeap } from '../../base/lists/binary-heap.ts';
 import type { Steps } from '../datatypes/steps.ts';
 import { analyze } from './analysis.ts';
-import { BinaryHeap } from './binary-heap.ts';
 import type { IndexDefinition } from './definition.ts';
 import { DocumentStore } from './document-store.ts';
 import { chooseOrder, compareDistances, findHits, type Hit, type Visibility } from './hits.ts';

@@ -12,6 +12,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
+import { BinaryHeap } from '../../../base/lists/binary-heap.ts';
 import { type TemporaryDatabase, toBuffer } from './temporary-database.ts';
 
 export interface SorterLimits {
@@ -179,7 +180,7 @@ export class RecordSorter {
 
 /** Merges one range of several runs with a binary heap. Equal keys keep the order of their runs. */
 class RunMerge {
-  readonly #heap: Cursor[] = [];
+  readonly #heap = new BinaryHeap(compareCursors);
   readonly #load: (id: number) => Buffer;
 
   constructor(runs: readonly Run[], range: number, load: (id: number) => Buffer) {
@@ -187,46 +188,28 @@ class RunMerge {
     for (const { ranges } of runs) {
       const ids = ranges.get(range);
       if (ids === undefined) continue;
-      this.#heap.push({ block: load(ids.first), at: 0, nextId: ids.first + 1, lastId: ids.last });
+      this.#heap.add({ block: load(ids.first), at: 0, nextId: ids.first + 1, lastId: ids.last });
     }
-    this.#heap.sort(compareCursors);
   }
 
   /** Returns the next record, or undefined after the last. */
   next(): Buffer | undefined {
     const heap = this.#heap;
-    const cursor = heap[0];
+    const cursor = heap.first;
     if (cursor === undefined) return undefined;
     const record = recordAt(cursor.block, cursor.at);
     cursor.at += record.length;
-    if (cursor.at < cursor.block.length) this.#siftDown(cursor);
+    if (cursor.at < cursor.block.length) heap.replaceFirst(cursor);
     else if (cursor.nextId <= cursor.lastId) {
       cursor.block = this.#load(cursor.nextId++);
       cursor.at = 0;
-      this.#siftDown(cursor);
-    } else {
-      const last = heap.pop() as Cursor;
-      if (last !== cursor) this.#siftDown(last);
-    }
+      heap.replaceFirst(cursor);
+    } else heap.takeFirst();
     return record;
   }
 
   *records(): Generator<Buffer, void> {
     for (let record = this.next(); record !== undefined; record = this.next()) yield record;
-  }
-
-  /** Replaces the top of the heap. */
-  #siftDown(cursor: Cursor): void {
-    const heap = this.#heap;
-    let at = 0;
-    for (let child = 1; child < heap.length; child = 2 * at + 1) {
-      const hasSibling = child + 1 < heap.length;
-      if (hasSibling && compareCursors(heap[child + 1]!, heap[child]!) < 0) child += 1;
-      if (compareCursors(cursor, heap[child]!) < 0) break;
-      heap[at] = heap[child]!;
-      at = child;
-    }
-    heap[at] = cursor;
   }
 }
 

@@ -33,16 +33,21 @@ export class BinaryHeap<Item> {
     const items = this.#items;
     const first = items[0];
     const last = items.pop() as Item;
-    if (items.length === 0) return first;
+    if (items.length > 0) this.replaceFirst(last);
+    return first;
+  }
+
+  /** Replaces the first item, which must exist, or moves it back after it has changed. */
+  replaceFirst(item: Item): void {
+    const items = this.#items;
     let at = 0;
     for (let child = 1; child < items.length; child = 2 * at + 1) {
       const right = items[child + 1];
       if (right !== undefined && this.#compare(right, items[child] as Item) < 0) child += 1;
-      if (this.#compare(last, items[child] as Item) <= 0) break;
+      if (this.#compare(item, items[child] as Item) <= 0) break;
       items[at] = items[child] as Item;
       at = child;
     }
-    items[at] = last;
-    return first;
+    items[at] = item;
   }
 }
