@@ -136,6 +136,8 @@ export class SimCluster {
   readonly names: string[];
   /** The release that a node announces from its next start on. A test raises it for an upgrade. */
   release: number;
+  /** Whether a node holds the upgrade open from its next start on. */
+  holdsUpgrade = false;
   readonly topologyHistory: TopologyHistory;
   readonly #world: SimWorld;
   readonly #topology: PlacedTopology;
@@ -311,6 +313,7 @@ export class SimCluster {
       // The successor of a lost member has its name, but another id.
       self: this.#joined.get(name)?.members.find((each) => each.name === name)?.id ?? nodeId(name),
       release: this.release,
+      holdsUpgrade: this.holdsUpgrade,
       requestMs: this.#options.requestMs ?? REQUEST_MS,
       antiEntropyMs: this.#antiEntropyMs,
       moveBytesPerSecond: this.#options.moveBytesPerSecond,

@@ -1,11 +1,16 @@
 // The numbers by which nodes tell releases apart: release 0.N.0 has the number N. Every frame names
-// the release of its sender, and the topology records the lowest release that all members have run.
+// the release of its sender, and the topology records the release to which the cluster has risen.
 // A node sends or stores a new format only if ClusterView.hasRelease() allows it, but always
 // accepts that format, because other nodes may learn of the release first.
 //
 // Source: `metadata.version` of Kafka (KIP-778).
 
 export const OWN_RELEASE = 7;
+
+/** What users notice to be off until OWN_RELEASE is recorded. */
+export const NEW_FEATURES =
+  'active-active keyspaces, GEO fields, index aliases, read leases, fast listings by prefix, ' +
+  'and the savings between data centers';
 
 /** The oldest release that can share a cluster with this release. */
 export const OLDEST_RELEASE = 6;

@@ -37,10 +37,13 @@ haproxy -D -f proxy/haproxy.cfg -p proxy/pid -sf $(cat proxy/pid)`;
 const [
   LOOP = '',
   RESTART,
-  UPGRADE = '',
+  PREPARE = '',
+  UPGRADE,
   UPGRADE_ADMIN,
+  HOLD,
+  GO_BACK,
+  FINISH,
   PACK = '',
-  ADD_ADDRESSES = '',
   ...OTHER_BLOCKS
 ] = readBlocks('upgrade.md');
 
@@ -57,25 +60,34 @@ test('the upgrade page, on a cluster of the previous release', TOOLS, async (t) 
   await admin.run('mkdir proxy\ncp cluster/haproxy.cfg proxy/');
   await admin.run(LOAD_PROXY);
 
-  await t.test('the backup service gets the addresses that it lacks', async () => {
-    await admin.run('sed -i /KVORUM_ADDRESSES/d cluster/admin.env /etc/kvorum-backup.env');
-    await admin.run(ADD_ADDRESSES);
-    match(await admin.run('cat /etc/kvorum-backup.env'), /^KVORUM_ADDRESSES=.*198\.18\.0\.3/m);
-  });
+  const useNewPackage = `cp '${dirname(project)}'/kvorum-*.tgz ${NEW_PACKAGE}\n`;
+  const expectRelease = async (release: number) => {
+    const login = '--cacert cluster/ca.pem -u default:$(cat cluster/password)';
+    for (const host of HOSTS) {
+      const query = `curl ${login} https://${host}:8001/v1/topology`;
+      await untilPrinted(admin, query, new RegExp(`"release":${release}`));
+    }
+    await untilHealthy(admin, HOSTS.length);
+  };
+
   await t.test('a damaged package stops no node', async () => {
     const pids = await runOnServers(site, READ_PID);
     await admin.run(`echo damaged > ${NEW_PACKAGE}`);
-    await rejects(admin.run(LOOP + UPGRADE), /not in gzip format/);
+    await rejects(admin.run(LOOP + PREPARE + UPGRADE), /not in gzip format/);
     deepEqual(await runOnServers(site, READ_PID), pids);
   });
+  await t.test('a held upgrade and the way back fail no request', async (t) => {
+    await serveDuring(t, admin, async () => {
+      await admin.run(useNewPackage + LOOP + PREPARE + HOLD);
+      await untilPrinted(admin, `${LOGIN}kvorum status`, /is held open by n1, n2, n3/);
+      await admin.run(`cp kvorum-*.tgz ${NEW_PACKAGE}\n${LOOP}${PREPARE}${GO_BACK}`);
+    });
+    await expectRelease(6);
+  });
   await t.test('the upgrade fails no request', async (t) => {
-    await admin.run(`cp '${dirname(project)}'/kvorum-*.tgz ${NEW_PACKAGE}`);
-    await serveDuring(t, admin, () => admin.run(LOOP + UPGRADE + UPGRADE_ADMIN));
-    const login = '--cacert cluster/ca.pem -u default:$(cat cluster/password)';
-    for (const host of HOSTS) {
-      await untilPrinted(admin, `curl ${login} https://${host}:8001/v1/topology`, /"release":7/);
-    }
-    await untilHealthy(admin, HOSTS.length);
+    const script = useNewPackage + LOOP + PREPARE + HOLD + UPGRADE_ADMIN + FINISH;
+    await serveDuring(t, admin, () => admin.run(script));
+    await expectRelease(7);
     await untilPrinted(admin, 'curl -s 127.0.0.1:9090/api/v1/rules', /kvorum_condition/);
   });
   await t.test('a lost authority is replaced', (t) => replaceAuthority(t, site));

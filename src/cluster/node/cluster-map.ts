@@ -40,6 +40,7 @@ export interface ClusterMapOptions {
   readonly preset: GossipPreset;
   /** See NodeOptions. */
   readonly release?: number | undefined;
+  readonly holdsUpgrade?: boolean | undefined;
 }
 
 /**
@@ -86,7 +87,7 @@ export class ClusterMap implements ClusterView {
   #absent: ReadonlySet<MemberIndex> = new Set();
 
   /** Throws BAD_OPTION if `self` is not a member. */
-  constructor({ topology, self, clock, random, preset, release }: ClusterMapOptions) {
+  constructor({ topology, self, clock, random, preset, ...announced }: ClusterMapOptions) {
     this.clock = clock;
     this.startMs = clock.monotonicMs();
     this.topology = topology;
@@ -94,7 +95,7 @@ export class ClusterMap implements ClusterView {
     this.members = topology.members;
     this.self = this.members.findIndex((member) => member.id === self);
     if (this.self < 0) throw notAMember(self);
-    this.releases = new MemberReleases(this.self, release);
+    this.releases = new MemberReleases(this.self, announced);
     this.time = new ClusterTime(clock);
     this.#rebuildIndexes();
     this.selfNumber = this.#numbers[this.self] as number;
@@ -119,7 +120,8 @@ export class ClusterMap implements ClusterView {
   /** The cluster's release. A single node needs no decision to use its own release. */
   get release(): number {
     const isAlone = this.present.length === 1 && this.present[0] === this.self;
-    return isAlone ? this.releases.own : this.topology.release;
+    const recorded = this.topology.release;
+    return isAlone ? Math.max(recorded, this.releases.allowed) : recorded;
   }
 
   hasRelease(release: number): boolean {

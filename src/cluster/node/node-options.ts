@@ -23,6 +23,8 @@ export interface NodeOptions extends ReplicationOptions, ReplicaStateOptions {
   readonly self: NodeId;
   /** The release that the node announces. The simulator lets a node pass for an earlier release. */
   readonly release?: number | undefined;
+  /** Whether only an operator may finish an upgrade (control/decisions/release-recorder.ts). */
+  readonly holdsUpgrade?: boolean | undefined;
   /** The cluster UUID that a joining node has received from the cluster. */
   readonly clusterUuid?: ClusterUuid | undefined;
   /** Called if the node must be closed, to rejoin its cluster with an empty directory. */

@@ -20,7 +20,6 @@ import {
   renewIdentity,
   type StoredIdentity,
 } from './files/identity-file.ts';
-import type { OpenFilesMax } from './files/open-files.ts';
 import { LIMIT_NAME, SETTINGS_NAME } from './files/settings-file.ts';
 import { temporaryNameOf } from './files/whole-file.ts';
 import { type FlushedLog, Flusher, type FlusherDependencies } from './flusher.ts';
@@ -47,6 +46,7 @@ import {
   fileNumberOf,
   recoverTables,
 } from './tables/table-recovery.ts';
+import type { TableStoreOptions } from './tables/table-store.ts';
 
 export {
   ADDRESS_NAME,
@@ -82,7 +82,7 @@ const DEFAULTS = {
   largeValueBytes: 16 * 1024,
 };
 
-export interface EngineOptions {
+export interface EngineOptions extends TableStoreOptions {
   /** Size at which a log segment is closed and a new segment is started. Defaults to 64 MiB. */
   readonly segmentBytesMax?: number;
   /**
@@ -109,8 +109,6 @@ export interface EngineOptions {
   readonly sealedMax?: number;
   /** Size of the block cache; derived from `memoryBytes` by default. */
   readonly blockCacheBytes?: number;
-  /** Maximum number of tables and value files that are open for reads. Defaults to 512. */
-  readonly openFilesMax?: OpenFilesMax;
   /** Approximate size of the tables that compaction writes. Defaults to 64 MiB. */
   readonly tableBytesTarget?: number;
   /**
@@ -166,7 +164,7 @@ export async function openEngine(
     await space.start();
     const limits = limitsOf(options, space.stats.disk?.totalBytes);
     const cache = new BlockCache(limits.blockCacheBytes);
-    const recovered = await recoverTables(host, cache, options.openFilesMax);
+    const recovered = await recoverTables(host, cache, options);
     const tables = recovered.store;
     try {
       const onDiscard = () => host.jobs.releaseSharedMemory?.();

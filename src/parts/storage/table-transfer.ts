@@ -37,11 +37,6 @@ export interface TableOrder {
   readonly bytesMax: number;
 }
 
-export interface SendOrder extends TableOrder {
-  /** Whether the receiver may run a release that cannot read a table with a prefix index. */
-  readonly omitsPrefixIndex?: boolean;
-}
-
 export const TRANSFER_FILES = ['table', 'values'] as const;
 export type TransferFile = (typeof TRANSFER_FILES)[number];
 
@@ -131,7 +126,7 @@ export interface TableTransfers {
    * Writes the flushed values of a range into a table for another engine. The job gets `rules`
    * (transfer/transfer-job.ts). Throws CORRUPTION if a slot of the range is damaged.
    */
-  send(range: TransferRange, order: SendOrder, rules: unknown): OutgoingTable;
+  send(range: TransferRange, order: TableOrder, rules: unknown): OutgoingTable;
   /** Prepares for a table from another engine or a load. Throws the errors of Engine.write(). */
   receive(range: TransferRange, source?: 'transfer' | 'load'): IncomingTable;
   /**

@@ -53,6 +53,11 @@ const COMMANDS: readonly CommandRow[] = [
     load: async () => (await import('./cluster/safe-to-stop.ts')).defineSafeToStop,
   },
   {
+    name: 'upgrade',
+    summary: 'finish an upgrade that is held open',
+    load: async () => (await import('./cluster/upgrade.ts')).defineUpgrade,
+  },
+  {
     name: 'leave',
     summary: 'remove a node from its cluster',
     load: async () => (await import('./cluster/leave.ts')).defineLeave,

@@ -114,6 +114,7 @@ export interface NodeConfig {
   /** Interval between anti-entropy comparisons with other replicas. */
   readonly antiEntropyMs: number | undefined;
   readonly moveBytesPerSecond: number | undefined;
+  readonly holdsUpgrade: boolean;
   /**
    * How long the node must be busier than the others before hot-node rebalancing takes slots from
    * it.
@@ -265,6 +266,7 @@ function sharedConfig(configuration: Configuration) {
     keyspaces: () => parseKeyspaces(file.keyspaces ?? [], { path: path ?? '', at }),
     join: () => joinAddresses(configuration),
     replace: () => settings.get('replace')?.value,
+    holdsUpgrade: () => oneOf(settings, 'hold-upgrade', ['true', 'false']) === 'true',
     isJoinForced: () => oneOf(settings, 'force-join', ['true', 'false']) === 'true',
     clientBind: () => bindAddress(settings.get('listen')),
     httpBind: () => bindAddress(settings.get('http')),

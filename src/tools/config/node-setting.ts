@@ -32,6 +32,7 @@ const SETTING_TABLE = [
   ['cluster', '<members>', 'all members, the same on every node: n1=host:port@dc/rack,n2=…'],
   ['join', '<addresses>', 'seed nodes of a running cluster to join'],
   ['replace', '<name>', 'with --join: the member to replace, dead or alive'],
+  ['hold-upgrade', '', 'keep the way back to the previous release until kvorum upgrade finish'],
   ['force-join', '', 'with --join: join even if the disk has too little room'],
   ['advertise', '<host>', 'with --join: advertised host, if not the listen host'],
   ['cluster-name', '<name>', 'cluster name, part of the cluster id (kvorum)'],

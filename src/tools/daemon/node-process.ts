@@ -277,6 +277,7 @@ export class NodeProcess implements LinkedNode {
         ...parts,
         ...guard,
         hostName,
+        holdsUpgrade: this.#config.holdsUpgrade,
         clusterUuid,
         servers,
         onUsers,

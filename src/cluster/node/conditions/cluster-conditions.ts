@@ -1,7 +1,9 @@
 // Finds the conditions that any node can tell from the topology and from gossip: wrong clocks,
-// differing keyspaces, missing replicas or processes, overloaded nodes, and stalled leaders.
+// differing keyspaces, missing replicas or processes, overloaded nodes, stalled leaders, and an
+// open upgrade.
 
 import { isFirstProcess, machineOf, processNumberOf } from '../../../base/process-names.ts';
+import { formatRelease, NEW_FEATURES } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import {
   findKeyspaceByNumber,
@@ -38,7 +40,28 @@ export function findClusterConditions(map: ClusterMap): HealthCondition[] {
     ...findMissingCopies(map),
     ...findRebuilds(map),
     ...findMissingProcesses(map, members),
+    ...findOpenUpgrade(map),
   ];
+}
+
+function findOpenUpgrade(map: ClusterMap): HealthCondition[] {
+  const { present, releases } = map;
+  if (map.hasRelease(releases.own)) return [];
+  const earlier = present.filter((member) => releases.isBefore(member, releases.own));
+  const holders = present.filter((member) => releases.isHolding(member));
+  if (earlier.length === 0 && holders.length === 0) return [];
+  const listMachines = (members: readonly MemberIndex[]) => {
+    return formatNames([...new Set(members.map((member) => machineOf(map.nameOf(member))))]);
+  };
+  const name = formatRelease(releases.own);
+  const state = holders.length > 0 ? `is held open by ${listMachines(holders)}` : 'is under way';
+  const problem = `the upgrade to ${name} ${state}, and these features wait (${NEW_FEATURES})`;
+  const steps = [
+    ...(earlier.length > 0 ? [`upgrade ${listMachines(earlier)}`] : []),
+    ...(holders.length > 0 ? ['run kvorum upgrade finish'] : []),
+  ];
+  const advice = `${steps.join(' and ')}, after which no node can go back`;
+  return [{ kind: 'upgrade', name, problem, advice }];
 }
 
 function findStalledLeader({ health, isAlive, name }: MemberStatus): HealthCondition[] {

@@ -65,6 +65,7 @@ const RULES = {
   'set-aside': { severity: 'warning' },
   'unfinished-restore': { severity: 'warning' },
   restoring: { severity: 'note' },
+  upgrade: { severity: 'note' },
   // A cluster that never had more nodes is in its intended state.
   copies: { severity: 'note' },
   order: { severity: 'note' },

@@ -522,6 +522,7 @@ export class AddressGuard {
       clusterTag: map.clusterTag,
       sender: map.selfNumber,
       release: map.releases.own,
+      holdsUpgrade: map.releases.holdsUpgrade,
     };
     writeHeader(w, { ...sender, epoch: 0, clusterUuid: identity.bytes, suffix });
     send(to, w.view());

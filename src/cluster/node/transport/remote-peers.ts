@@ -179,6 +179,7 @@ export class RemotePeers implements Peers, Receiver {
       clusterTag,
       sender,
       release: map.releases.own,
+      holdsUpgrade: map.releases.holdsUpgrade,
       get epoch() {
         return map.epoch;
       },
@@ -441,7 +442,7 @@ export class RemotePeers implements Peers, Receiver {
         this.#handlers?.foreignClusters.handleFrame(header, r, from.address);
       if (typeof member !== 'number' || !guard.accepts(member, frame, from)) return;
       this.#dependencies.identity.observeHeader(member, header);
-      this.#dependencies.map.releases.record(member, header.release);
+      this.#dependencies.map.releases.record(member, header);
       if (header.diskStates) this.#dependencies.rollback.observe(member, header.diskStates);
       if (this.#dependencies.map.members[member]?.peerAddress !== from.address) {
         this.#dependencies.map.recordAddresses(member, { peerAddress: from.address });

@@ -1,34 +1,50 @@
 // The field of a frame's header that names the release of the sender (base/release.ts).
 //
-//   varint length │ bits 0 to 58: capabilities │ bits 59 to 63: release − 3 │ suffix, optional
+//   varint length │ 7 unused bytes │ u8 release byte │ suffix, optional (introduction.ts)
 //
-// Bit n is bit n mod 8 of byte n / 8. The capabilities are constant, and release 0.4.0 requires the
-// last three. Earlier releases send only capabilities. Release 0.4.0 skips the suffix
-// (introduction.ts).
+//   release byte   bits 3 to 7: release − 3 │ bits 1 and 2: set │ bit 0: clear to hold the upgrade
+//
+// Release 0.6.0 expects the release in the eighth byte, and ignores bit 0.
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
 
-const LEADING_CAPABILITIES = Buffer.of(0xff, 0xdf, 0xa9, 0xd7, 0xff, 0xef, 0xb7);
-const LAST_CAPABILITIES = 0b111;
+const UNUSED = Buffer.alloc(7);
 const RELEASE_SHIFT = 3;
+const ALLOWS_UPGRADE = 0b001;
+const CONSTANT_BITS = 0b110;
 
 /** The length of the field without its prefix and suffix. */
-export const RELEASE_BYTES = LEADING_CAPABILITIES.length + 1;
+export const RELEASE_BYTES = UNUSED.length + 1;
 
-export function writeRelease(w: ByteWriter, release: number, suffix?: Buffer): void {
+interface ReleaseField {
+  readonly release: number;
+  readonly holdsUpgrade: boolean | undefined;
+  readonly suffix: Buffer | undefined;
+}
+
+export function writeRelease(w: ByteWriter, { release, holdsUpgrade, suffix }: ReleaseField): void {
   w.varint(RELEASE_BYTES + (suffix?.length ?? 0));
-  w.raw(LEADING_CAPABILITIES);
-  w.u8(((release - UNNUMBERED_RELEASE) << RELEASE_SHIFT) | LAST_CAPABILITIES);
+  w.raw(UNUSED);
+  const flags = holdsUpgrade ? CONSTANT_BITS : CONSTANT_BITS | ALLOWS_UPGRADE;
+  w.u8(((release - UNNUMBERED_RELEASE) << RELEASE_SHIFT) | flags);
   if (suffix !== undefined) w.raw(suffix);
 }
 
-/** Reads a field of this length, up to its suffix. Throws BAD_BYTES. */
-export function readRelease(r: ByteReader, length: number): number {
+/** Reads a field of this length up to its suffix. Throws BAD_BYTES. */
+export function readReleaseByte(r: ByteReader, length: number): number {
   if (length < RELEASE_BYTES) {
     r.skip(length);
-    return UNNUMBERED_RELEASE;
+    return ALLOWS_UPGRADE;
   }
-  r.skip(RELEASE_BYTES - 1);
-  return UNNUMBERED_RELEASE + (r.u8() >> RELEASE_SHIFT);
+  r.skip(UNUSED.length);
+  return r.u8();
+}
+
+export function decodeRelease(releaseByte: number): number {
+  return UNNUMBERED_RELEASE + (releaseByte >> RELEASE_SHIFT);
+}
+
+export function isUpgradeHeld(releaseByte: number): boolean {
+  return (releaseByte & ALLOWS_UPGRADE) === 0;
 }

@@ -35,6 +35,7 @@ const HEADER: FrameHeader = {
   ...{ clusterTag: 0xfedcba98, sender: 7, epoch: 3 },
   time: (1_800_000_000_000 * 2048 + 5) as HybridTime,
   release: OWN_RELEASE,
+  holdsUpgrade: false,
   clusterUuid: Buffer.alloc(16, 0xa7),
 };
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 12_182 as Slot, key: Buffer.from('foo') };
@@ -100,11 +101,13 @@ function frameEndingIn(format: number, hex: string): Buffer {
 
 test('any release survives a frame, in any epoch', () => {
   const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
-  const property = fc.property(fc.integer({ min: 3, max: 34 }), epochs, (release, epoch) => {
+  const releases = fc.integer({ min: 3, max: 34 });
+  const property = fc.property(releases, fc.boolean(), epochs, (release, holdsUpgrade, epoch) => {
     const w = new ByteWriter();
-    writeHeader(w, { ...HEADER, epoch, release });
+    writeHeader(w, { ...HEADER, epoch, release, holdsUpgrade });
     const { header, messages } = read(w.copy());
     deepEqual([header.epoch, header.release, messages], [epoch, release, []]);
+    equal(header.holdsUpgrade, holdsUpgrade);
   });
   fc.assert(property, casesOf(200));
 });
@@ -117,6 +120,8 @@ test('the frames of earlier and later releases are recognized', () => {
   }
   equal(releaseOf('0308ffdfa9d7ffefb707'), 3);
   equal(releaseOf('030affdfa9d7ffefb717ffff'), 5);
+  const { header } = read(frameEndingIn(14, '0308ffdfa9d7ffefb71f'));
+  deepEqual([header.release, header.holdsUpgrade], [6, false]);
 });
 
 test('a frame contains its header and its messages in order', () => {
@@ -134,7 +139,7 @@ test('a frame has the bytes of its example', () => {
   writeHeader(w, { ...HEADER, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
-  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb727 02 00000102 06 05';
+  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 0000000000000027 02 00000102 06 05';
   deepEqual(read(Buffer.from(example.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 

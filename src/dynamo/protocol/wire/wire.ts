@@ -34,7 +34,13 @@ import {
 } from '../messages/message-codec.ts';
 import type { Reply, Request } from '../messages/messages.ts';
 import { isRelayable, type RelayableRequest } from './relayable.ts';
-import { RELEASE_BYTES, readRelease, writeRelease } from './release-field.ts';
+import {
+  decodeRelease,
+  isUpgradeHeld,
+  RELEASE_BYTES,
+  readReleaseByte,
+  writeRelease,
+} from './release-field.ts';
 
 const WIRE_FORMAT = 14;
 const TIME_OFFSET = 1;
@@ -69,6 +75,7 @@ export interface SenderIdentity {
   readonly clusterUuid?: Buffer | undefined;
   /** The sender's release; defaults to this release. */
   readonly release?: number;
+  readonly holdsUpgrade?: boolean;
   /** The suffix of the release field. A frame with disk states has none. */
   readonly suffix?: Buffer;
 }
@@ -76,6 +83,7 @@ export interface SenderIdentity {
 export interface FrameHeader extends SenderIdentity {
   readonly time: HybridTime;
   readonly release: number;
+  readonly holdsUpgrade: boolean;
   readonly diskStates?: DiskStates;
   /** The sender's cluster time when the frame left (node/time/cluster-time.ts). */
   readonly clusterMs?: number;
@@ -115,9 +123,9 @@ export function writeHeader(w: ByteWriter, senderIdentity: SenderIdentity): void
   w.u32(0);
   w.u32(senderIdentity.clusterTag);
   w.u32(senderIdentity.sender);
-  const { clusterUuid, epoch, release = OWN_RELEASE } = senderIdentity;
+  const { clusterUuid, epoch, holdsUpgrade, release = OWN_RELEASE, suffix } = senderIdentity;
   w.varint(epoch);
-  writeRelease(w, release, senderIdentity.suffix);
+  writeRelease(w, { release, holdsUpgrade, suffix });
   if (clusterUuid !== undefined) {
     w.raw(UUID_MARK);
     w.raw(clusterUuid);
@@ -178,18 +186,39 @@ export function readHeader(r: ByteReader): FrameHeader {
   const sender = r.u32();
   const epoch = r.varint();
   const length = r.varint();
-  const release = readRelease(r, length);
+  const releaseByte = readReleaseByte(r, length);
+  const release = decodeRelease(releaseByte);
+  const holdsUpgrade = isUpgradeHeld(releaseByte);
   const suffix = length > RELEASE_BYTES ? r.raw(length - RELEASE_BYTES) : undefined;
   const clusterUuid = r.skipIfNext(UUID_MARK) ? readUuid(r) : undefined;
   const diskStates = readDiskStates(r);
   if (diskStates === undefined) {
-    return { time, clusterTag, sender, epoch, release, clusterUuid, ...(suffix && { suffix }) };
+    return {
+      time,
+      clusterTag,
+      sender,
+      epoch,
+      release,
+      holdsUpgrade,
+      clusterUuid,
+      ...(suffix && { suffix }),
+    };
   }
   if (!r.skipIfNext(CLUSTER_TIME_MARK)) {
-    return { time, clusterTag, sender, epoch, release, clusterUuid, diskStates };
+    return { time, clusterTag, sender, epoch, release, holdsUpgrade, clusterUuid, diskStates };
   }
   const clusterMs = r.u48();
-  return { time, clusterTag, sender, epoch, release, clusterUuid, diskStates, clusterMs };
+  return {
+    time,
+    clusterTag,
+    sender,
+    epoch,
+    release,
+    holdsUpgrade,
+    clusterUuid,
+    diskStates,
+    clusterMs,
+  };
 }
 
 /** Nearly all frames have the same UUID, so their headers share one buffer. */

@@ -6,7 +6,6 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { sleep, type Timer } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { PREFIX_INDEX_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { OutgoingTable } from '../../../parts/storage/table-transfer.ts';
 import type {
@@ -135,8 +134,7 @@ export class TableSender {
     if (oldest !== undefined && others.length >= TABLES_PER_RECEIVER) this.#discard(oldest[0]);
     if (this.#tables.size >= TABLES_MAX) this.#discardForDownReceivers(receiver);
     if (this.#tables.size >= TABLES_MAX) return false;
-    const omitsPrefixIndex = !view.hasRelease(PREFIX_INDEX_RELEASE);
-    const table = engine.transfers.send(range, { ...order, omitsPrefixIndex }, rules);
+    const table = engine.transfers.send(range, order, rules);
     this.#tables.set(name, { receiver, table });
     return true;
   }

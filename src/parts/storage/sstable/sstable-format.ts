@@ -49,8 +49,6 @@ export const TABLE_FORMAT = 7;
 /** The format that release 0.6.0 reads and writes. */
 export const FORMAT_WITHOUT_PREFIX_INDEX = 6;
 export type WritableFormat = typeof TABLE_FORMAT | typeof FORMAT_WITHOUT_PREFIX_INDEX;
-/** The format of a node's new tables, and of the manifest that lists them. */
-export const WRITTEN_FORMAT: WritableFormat = TABLE_FORMAT;
 const EARLIER_FORMATS = [3, 4, 5, FORMAT_WITHOUT_PREFIX_INDEX];
 export const FOOTER_BYTES = 36;
 /** The magic number: "KVTB" in ASCII. */

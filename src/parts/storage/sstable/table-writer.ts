@@ -31,7 +31,6 @@ import {
   encodeProperties,
   type Layout,
   TABLE_FORMAT,
-  WRITTEN_FORMAT,
   type WritableFormat,
 } from './sstable-format.ts';
 import { TableSampler } from './table-sample.ts';
@@ -100,7 +99,7 @@ export class TableWriter {
     const store = (payload: Buffer, compression: boolean) => this.#writePiece(payload, compression);
     this.#blocks = new IndexedBlocksWriter(store, options.compression);
     this.#copies = new IndexedBlocksWriter(store, options.compression);
-    this.#format = options.format ?? WRITTEN_FORMAT;
+    this.#format = options.format ?? TABLE_FORMAT;
     this.#prefixIndex = this.#format === TABLE_FORMAT ? new PrefixIndexWriter(store) : undefined;
     this.#filter = new FilterWriter(options.expectedEntries);
     this.#sampler = new TableSampler(this.#expiry);

@@ -22,7 +22,6 @@
 
 import type { Host } from '../../../base/host/host.ts';
 import type { StoredIdentity } from '../files/identity-file.ts';
-import type { OpenFilesMax } from '../files/open-files.ts';
 import { temporaryNameOf } from '../files/whole-file.ts';
 import type { LogExpectation } from '../log/log-recovery.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
@@ -30,7 +29,7 @@ import { corruption } from '../storage-errors.ts';
 import { tableName, tableNumberOf } from '../table-entry.ts';
 import { valuesName, valuesNumberOf } from '../values/value-file.ts';
 import { EMPTY_MANIFEST, MANIFEST_NAME, type Manifest, readManifest } from './manifest.ts';
-import { TableStore } from './table-store.ts';
+import { TableStore, type TableStoreOptions } from './table-store.ts';
 
 export interface RecoveredTables {
   readonly store: TableStore;
@@ -48,18 +47,18 @@ export interface RecoveredTables {
 export async function recoverTables(
   host: Pick<Host, 'disk' | 'log'>,
   cache: BlockCache,
-  openFilesMax?: OpenFilesMax,
+  options?: TableStoreOptions,
 ): Promise<RecoveredTables> {
   const names = await host.disk.list();
   const found = await readManifest(host.disk);
   const numbers = names.map(fileNumberOf).filter((number) => number !== undefined);
   if (found === undefined && numbers.length > 0) throw lostManifest(names);
-  const manifest = found ?? EMPTY_MANIFEST;
+  const manifest = found ?? { ...EMPTY_MANIFEST, isOfEarlierFormat: true };
   const nextTable = numbers.reduce(
     (next, number) => Math.max(next, number + 1),
     manifest.nextTable,
   );
-  const store = new TableStore(host, cache, manifest, nextTable, openFilesMax);
+  const store = new TableStore(host, cache, manifest, nextTable, options);
   await store.open();
   return { store, manifest, hasManifest: found !== undefined };
 }

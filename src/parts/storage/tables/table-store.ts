@@ -19,6 +19,11 @@ import { OPEN_FILES_MAX, OpenFiles, type OpenFilesMax } from '../files/open-file
 import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import { Summary } from '../slot-summary.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
+import {
+  FORMAT_WITHOUT_PREFIX_INDEX,
+  TABLE_FORMAT,
+  type WritableFormat,
+} from '../sstable/sstable-format.ts';
 import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
 import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
 import {
@@ -69,12 +74,23 @@ interface OpenedTable {
   readonly damage: Error | undefined;
 }
 
+export interface TableStoreOptions {
+  /** Maximum number of tables and value files that are open for reads. Defaults to 512. */
+  readonly openFilesMax?: OpenFilesMax;
+  /**
+   * Returns whether release 0.6.0 must be able to read what is written. A directory that has the
+   * newest format keeps that format.
+   */
+  readonly needsEarlierFormat?: () => boolean;
+}
+
 type StoreHost = Pick<Host, 'disk' | 'log'>;
 
 export class TableStore {
   readonly #host: StoreHost;
   readonly #resources: TableResources;
   readonly #shared: SharedBySets;
+  readonly #needsEarlierFormat: TableStoreOptions['needsEarlierFormat'];
   /** Called when a read finds corruption in a file. `why` is given if it cannot be opened. */
   onDamage: ((file: string, why?: string) => void) | undefined;
   readonly drops: LiveDrops;
@@ -103,9 +119,10 @@ export class TableStore {
     cache: BlockCache,
     manifest: Manifest,
     nextTable: number,
-    openFilesMax: OpenFilesMax = OPEN_FILES_MAX,
+    { needsEarlierFormat, openFilesMax = OPEN_FILES_MAX }: TableStoreOptions = {},
   ) {
     this.#host = host;
+    this.#needsEarlierFormat = needsEarlierFormat;
     const files = new OpenFiles(host.disk, openFilesMax);
     const onDamage = ({ number }: Table, damage: Error) => this.#reportDamage(number, damage);
     this.#resources = { files, cache, onDamage };
@@ -244,6 +261,12 @@ export class TableStore {
       await writeManifest(disk, this.#manifest);
       this.findings.noteRewritten(MANIFEST_NAME);
     });
+  }
+
+  /** The format of new tables, and of the manifest that lists them. */
+  get writtenFormat(): WritableFormat {
+    const isEarlier = this.#manifest.isOfEarlierFormat && this.#needsEarlierFormat?.();
+    return isEarlier ? FORMAT_WITHOUT_PREFIX_INDEX : TABLE_FORMAT;
   }
 
   get filters(): { readonly checks: number; readonly falsePositives: number } {
@@ -408,7 +431,9 @@ export class TableStore {
     );
     const droppedValueBytes = sumBytesByFile(droppedValues, new Map(known));
     const nextTable = this.#nextTable;
-    return { ...reached, nextTable, tables, valueFileSizes, droppedValueBytes, drops };
+    const isOfEarlierFormat = this.writtenFormat !== TABLE_FORMAT;
+    const files = { nextTable, tables, valueFileSizes, droppedValueBytes };
+    return { ...reached, ...files, drops, isOfEarlierFormat };
   }
 
   /** Opens the new tables. Rejects with CORRUPTION if a table differs from what was written. */

@@ -24,7 +24,6 @@ import type { MemtableStack } from '../memtable/memtable-stack.ts';
 import { AWAITED_JOB_PACE, type JobHost } from '../paced-job.ts';
 import type { SpaceWatch } from '../space-watch.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
-import { FORMAT_WITHOUT_PREFIX_INDEX, TABLE_FORMAT } from '../sstable/sstable-format.ts';
 import { corruption, diskFull, engineClosed } from '../storage-errors.ts';
 import type { TableFile } from '../table-entry.ts';
 import type {
@@ -33,7 +32,6 @@ import type {
   OutgoingTable,
   RangePart,
   RangeSize,
-  SendOrder,
   TableOrder,
   TableTotals,
   TableTransfers,
@@ -147,7 +145,7 @@ export class EngineTransfers implements TableTransfers {
     return false;
   }
 
-  send(range: TransferRange, order: SendOrder, rules: unknown): OutgoingTable {
+  send(range: TransferRange, order: TableOrder, rules: unknown): OutgoingTable {
     const { host, horizonMs, largeValueBytes, onReadError, tables } = this.#dependencies;
     this.#checkUsable(range);
     const drops = tables.drops.visible;
@@ -157,7 +155,7 @@ export class EngineTransfers implements TableTransfers {
       number: order.number,
       sequence: order.sequence,
       bytesMax: Math.min(order.bytesMax, this.#tableBytesMax),
-      format: order.omitsPrefixIndex ? FORMAT_WITHOUT_PREFIX_INDEX : TABLE_FORMAT,
+      format: tables.writtenFormat,
       inputs,
       bounds: boundsOfTransfer(range),
       drops: drops.drops(),

@@ -37,7 +37,7 @@ import { openValueFile, type ValueFile, valuesName } from '../values/value-file.
 import { decodePointer, prefixOfValue } from '../values/value-pointer.ts';
 
 export interface BuildJob extends TableOrder {
-  readonly format?: WritableFormat;
+  readonly format: WritableFormat;
   readonly expectedEntries: number;
   readonly largeValueBytes: number;
   /** Plain data for the module that runs the job. */

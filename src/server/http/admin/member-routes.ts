@@ -161,6 +161,15 @@ export const MEMBER_ROUTES = [
         node.members.setPartition(params.keyspace, body.partition, confirm(query)),
       ),
   }),
+  route('POST /v1/upgrade/finish', {
+    id: 'finishUpgrade',
+    summary: 'Finish an upgrade that --hold-upgrade holds open',
+    description:
+      'Afterwards no node can go back to the previous release. The request is idempotent.',
+    returns: ['The cluster has the release of this node.', TopologyResponse],
+    problems: { ...FAILURES, 409: 'A node is down, or not upgraded. Nothing was changed.' },
+    run: ({ node }) => reportChange(node, node.members.finishUpgrade()),
+  }),
   route('POST /v1/copysets', {
     id: 'placeInCopysets',
     summary: 'Migrate the slots so that they form few replica groups',

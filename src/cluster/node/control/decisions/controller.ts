@@ -547,7 +547,7 @@ export class Controller {
 
   #encode(next: AgreedTopology): Buffer {
     const { map } = this.#dependencies;
-    const release = Math.max(map.release, map.releases.findLowest(next));
+    const release = Math.max(map.release, next.release ?? 0, map.releases.findAllowed(next));
     return encodeTopology({ ...next, release, hasTwoPhaseCommit: true });
   }
 

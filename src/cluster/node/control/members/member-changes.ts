@@ -58,6 +58,7 @@ import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
 import { isInMinority } from '../../reachability.ts';
 import type { Standing } from '../../status.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
+import { withOwnRelease } from '../decisions/release-recorder.ts';
 import {
   changesGoal,
   checkPlacementPossible,
@@ -92,7 +93,7 @@ export interface TopologyReport {
   readonly clusterId: ClusterId;
   readonly clusterUuid?: ClusterUuid | undefined;
   readonly epoch: number;
-  /** The lowest release that all members have run. */
+  /** The release to which the cluster has risen. */
   readonly release: number;
   /** All members that have ever belonged to the cluster. */
   readonly members: readonly MemberReport[];
@@ -525,6 +526,11 @@ export class MemberChanges {
     return await this.#move((latest) => {
       return (latest === topology ? plan : this.#planCopysets(latest)) ?? latest;
     }, confirmation);
+  }
+
+  /** Ends an upgrade that is held open. Rejects with NOT_UPGRADED. */
+  finishUpgrade(): Promise<ChangeOutcome> {
+    return this.#change((latest) => withOwnRelease(this.#map, latest), { isConfirmed: true });
   }
 
   #planCopysets(topology: AgreedTopology): AgreedTopology | undefined {

@@ -7,6 +7,7 @@ import {
   OWN_RELEASE,
   UNNUMBERED_RELEASE,
 } from '../../../../../../src/base/release.ts';
+import { formatCondition } from '../../../../../../src/cluster/node/conditions/condition.ts';
 import { withChangedMember, withNextEpoch } from '../../../../../../src/cluster/topology/steps.ts';
 import { SimCluster } from '../../../../../cluster/cluster.ts';
 import { FakePeer } from '../../../../../cluster/fake-peer.ts';
@@ -64,6 +65,49 @@ test('a member that is down holds the release back until it is declared lost', a
     withChangedMember(latest, id, { membership: 'lost' }),
   );
   await s.world.settle(change);
+  s.expectRelease(OWN_RELEASE);
+});
+
+test('a held upgrade lets nodes go back, until an operator finishes it', async () => {
+  const s = await startCluster(3, OLDEST_RELEASE);
+  const finish = () => s.world.settle(s.cluster.node('n2')!.members.finishUpgrade());
+  const findNote = () => {
+    const conditions = s.cluster.node('n2')!.conditions();
+    return conditions.filter(({ kind }) => kind === 'upgrade').map(formatCondition);
+  };
+  await s.decide();
+  await s.upgrade('n1', 'n2');
+  match(findNote().join(), /0\.7\.0 is under way.*active-active.*: upgrade n3, after which/);
+  await rejects(finish(), { code: 'NOT_UPGRADED', message: /not upgraded: n3$/ });
+  s.cluster.holdsUpgrade = true;
+  await s.upgrade('n3');
+  await s.decide();
+  s.expectRelease(OLDEST_RELEASE);
+  match(findNote().join(), /held open by n3.*active-active.*: run kvorum upgrade finish/);
+
+  s.cluster.crash('n1');
+  await s.world.runFor(10_000);
+  await rejects(finish(), { code: 'NOT_UPGRADED', message: /down: n1$/ });
+  s.cluster.release = OLDEST_RELEASE;
+  await s.start('n1');
+  await rejects(finish(), { code: 'NOT_UPGRADED', message: /not upgraded: n1$/ });
+  await s.upgrade('n1', 'n2');
+  s.expectRelease(OLDEST_RELEASE);
+
+  for (const attempt of ['first', 'repeated']) equal((await finish()).kind, 'decided', attempt);
+  await s.upgrade(...s.cluster.names);
+  await s.decide();
+  s.expectRelease(OWN_RELEASE);
+  deepEqual(findNote(), []);
+});
+
+test('a single node that holds the upgrade open keeps the previous release', async () => {
+  const s = await startCluster(1, UNNUMBERED_RELEASE);
+  s.cluster.holdsUpgrade = true;
+  await s.upgrade('n1');
+  s.expectRelease(OLDEST_RELEASE);
+  equal((await s.world.settle(s.cluster.node('n1')!.members.finishUpgrade())).kind, 'decided');
+  await s.upgrade('n1');
   s.expectRelease(OWN_RELEASE);
 });
 
