@@ -1,8 +1,10 @@
 // A simulated cluster with a search index on the hashes `doc:*`, for directed tests.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
+import type { TestContext } from 'node:test';
 import type { Disk, Host } from '../../src/base/host/host.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
+import type { FeedRequest } from '../../src/dynamo/protocol/messages/feed-messages.ts';
 import type { Value, Word } from '../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { PageScenario } from './test-page-scenario.ts';
@@ -21,6 +23,25 @@ export function keysOf(reply: Value): Value[] {
   const [total, ...keys] = reply;
   equal(total, keys.length);
   return keys.sort();
+}
+
+/** Counts some requests of the feed to a node, and holds them back until the release. */
+export function holdRequests(
+  t: TestContext,
+  { feed: { member } }: Node,
+  isHeld = ({ kind }: FeedRequest): boolean => kind !== 'feed-share',
+) {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const hold = { count: 0, release: resolve };
+  const respond = member.respond.bind(member);
+  t.mock.method(member, 'respond', async (request: FeedRequest, sender: number) => {
+    if (isHeld(request)) {
+      hold.count += 1;
+      await promise;
+    }
+    return await respond(request, sender);
+  });
+  return hold;
 }
 
 /** Starts a cluster with the index `docs`, the red hash `doc:1` and the blue hash `doc:2`. */

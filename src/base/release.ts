@@ -62,6 +62,9 @@ export const ACTIVE_ACTIVE_RELEASE = 7;
 /** The first release that confirms reads by the digests of slots (reads/vouching.ts). */
 export const SLOT_DIGEST_RELEASE = 7;
 
+/** The first release that lists the changes of several prefixes (feed/change-listing.ts). */
+export const FEED_PREFIXES_RELEASE = 7;
+
 /** The first release that reads tables with a prefix index (sstable/prefix-index.ts). */
 export const PREFIX_INDEX_RELEASE = 7;
 

@@ -12,7 +12,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'a cursor passes the changes of a member that has failed',
     file: 'src/cluster/node/feed/feed-step.ts',
-    text: '([member]) => members.has(member)',
+    text: '([member]) => this.#participants.hasKeptUp(member)',
     becomes: '() => true',
   },
   {

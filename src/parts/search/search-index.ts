@@ -67,6 +67,11 @@ export class SearchIndex {
     return this.#store.current.keys();
   }
 
+  /** Lists the current documents. They may be deleted meanwhile. */
+  documents(): Iterable<{ readonly key: string; readonly expiresAtMs: number }> {
+    return this.#store.current.values();
+  }
+
   /** Adds or replaces a document. If it has the wrong type or a bad value, the key is removed. */
   *put(key: string, source: Source, expiresAtMs = Number.POSITIVE_INFINITY): Steps<void> {
     if (source.type !== this.definition.keyType) return yield* this.delete(key);

@@ -53,13 +53,18 @@ export class ChangeTail {
   }
 
   /** See Engine.recentKeys(). */
-  list(range: ScanRange, since: number): Iterable<EngineKey> | undefined {
+  list(
+    range: ScanRange,
+    since: number,
+    isWanted?: (key: string) => boolean,
+  ): Iterable<EngineKey> | undefined {
     const recording = this.#recordings.get(range.keyspace);
     if (recording === undefined || since < recording.since) return undefined;
     const after = range.after?.toString('latin1');
     const first = this.#entries.findLastIndex(({ sequence }) => sequence <= since) + 1;
     const found = this.#entries.slice(first).filter(({ keyspace, slot, key }) => {
       if (keyspace !== range.keyspace || slot < range.fromSlot || slot > range.toSlot) return false;
+      if (isWanted?.(key) === false) return false;
       return slot > range.fromSlot || after === undefined || key > after;
     });
     return distinctKeysOf(found.sort(compareKeys));

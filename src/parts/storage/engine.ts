@@ -259,9 +259,14 @@ export interface Engine extends Reader {
   /**
    * Returns the keys that were written or removed after the sequence `since`, in the order of a
    * scan. Returns undefined unless these writes are recent and follow an earlier call for the
-   * keyspace; the caller must then scan with `changedSince`.
+   * keyspace; the caller must then scan with `changedSince`. `isWanted` gets each key with one
+   * character for each byte.
    */
-  recentKeys(range: ScanRange, since: number): Iterable<EngineKey> | undefined;
+  recentKeys(
+    range: ScanRange,
+    since: number,
+    isWanted?: (key: string) => boolean,
+  ): Iterable<EngineKey> | undefined;
   /** Sets which removals compactions keep. A drop ends the removals of its slots regardless. */
   retainRemovals(retention: RemovalRetention): void;
   /**

@@ -447,9 +447,9 @@ export class LogStructuredEngine implements Engine {
     return new PinnedSnapshot(new LayeredView(layers, this.#reportError));
   }
 
-  recentKeys(range: ScanRange, since: number): Iterable<EngineKey> | undefined {
+  recentKeys(range: ScanRange, since: number, isWanted?: (key: string) => boolean) {
     this.#tail.record(range.keyspace, this.#log.lastSequence);
-    return this.#tail.list(range, since);
+    return this.#tail.list(range, since, isWanted);
   }
 
   retainRemovals(retention: RemovalRetention): void {

@@ -61,6 +61,13 @@ export type FeedEvent =
   | StepEvent
   | { readonly kind: 'cursor'; readonly cursor: string; readonly isCaughtUp: boolean };
 
+export interface PositionEvent {
+  readonly kind: 'position';
+  readonly cursor: Cursor;
+  /** Whether the pass has gone on without a reachable member. See participants.ts. */
+  readonly hasStragglers?: boolean;
+}
+
 interface StepResult {
   readonly cursor: Cursor;
   readonly hasEvents: boolean;
@@ -78,6 +85,7 @@ export class ChangeFeed {
       ...context,
       ...dependencies,
       timedOutMs: new Map(),
+      unawaited: new Map(),
       send: (member, request) => this.#send(member, request),
     };
     this.retention = new Retention(this.#context);
@@ -114,11 +122,11 @@ export class ChangeFeed {
   async *step(
     reader: FeedReader,
     cursor: Cursor | undefined,
-  ): AsyncGenerator<StepEvent | { readonly kind: 'position'; readonly cursor: Cursor }> {
+  ): AsyncGenerator<StepEvent | PositionEvent> {
     const from = cursor ?? createCursor((await this.consumers.register(reader)).id, reader.prefix);
     const step = await this.#createStep(reader, from);
     yield* this.#readmitOnFailure(step.run(cursor === undefined));
-    yield { kind: 'position', cursor: step.cursor };
+    yield { kind: 'position', cursor: step.cursor, hasStragglers: step.hasStragglers };
   }
 
   /** Yields the current state of each key, whether or not it has changed. Rejects like read(). */

@@ -2,17 +2,17 @@
 // and former replicas are asked too, so the position of a member does not depend on its slots.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { FEED_PREFIXES_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { mergeVectors, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type {
-  ListChanges,
   ListedChanges,
   ScanPosition,
   SlotKey,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import { mergeChanges } from '../../keyspace/slot-reads/merged-changes.ts';
-import type { Cursor } from './cursor.ts';
+import type { Cursor, Pass } from './cursor.ts';
 import type { Participants } from './participants.ts';
 
 const LAST_SLOT = SLOT_COUNT - 1;
@@ -33,24 +33,41 @@ export interface ChangeListing {
   readonly flushed: VersionVector;
 }
 
+export interface ListedPrefixes {
+  readonly prefix: Buffer;
+  /** Longer prefixes, of which each wanted key has one. Members may list other keys too. */
+  readonly prefixes?: readonly Buffer[] | undefined;
+}
+
+type Replies = ChangeListing['replies'];
+
 /** Rejects with NO_ANSWER. */
 export async function listChanges(
   participants: Participants,
   cursor: Cursor,
-  { prefix, count }: Pick<ListChanges, 'prefix' | 'count'>,
+  { prefix, prefixes = [], count }: ListedPrefixes & { readonly count: number },
 ): Promise<ChangeListing> {
   const { consumer, pass, positions } = cursor;
   const from = pass?.next ?? START;
   const toSlot = Math.min(LAST_SLOT, from.slot + (pass?.slotsAhead ?? LAST_SLOT)) as Slot;
-  const range = { ...participants.scope, consumer, from, toSlot, prefix, count };
-  const replies = new Map<MemberIndex, ListedChanges>();
-  const requests = Array.from(participants.members, async (member) => {
-    const request = { ...range, kind: 'feed-list', since: positions.get(member) } as const;
-    const reply = await participants.ask(member, request, 'feed-listed');
-    if (reply !== undefined) replies.set(member, reply);
+  const { context, patience, scope } = participants;
+  const range = { ...scope, consumer, from, toSlot, count };
+  const request =
+    prefixes.length > 1 && context.map.hasRelease(FEED_PREFIXES_RELEASE)
+      ? ({ ...range, kind: 'feed-list-prefixes', prefixes } as const)
+      : ({ ...range, kind: 'feed-list', prefix } as const);
+  const received = new Map<MemberIndex, ListedChanges>();
+  await participants.askAll({
+    expected: 'feed-listed',
+    createRequest: (member) => ({ ...request, since: positions.get(member) }),
+    takeReply: (member, reply) => {
+      received.set(member, reply);
+      if (patience !== undefined && reply.next !== undefined) patience.isLongPass = true;
+    },
+    isEnough: () => coversAllSlots(participants, received),
   });
-  await Promise.all(requests);
   participants.checkEpoch();
+  const replies = participants.mayHurry ? omitBacklogs(participants, received, pass) : received;
   requireMajorities(participants, replies);
   const { keys, next } = mergeReplies(replies);
   const nextRange =
@@ -62,21 +79,49 @@ export async function listChanges(
   return { replies, keys, next: next ?? nextRange, flushed };
 }
 
+/**
+ * Leaves out the members that have more to list than the others need to, as after an absence. They
+ * become stragglers.
+ */
+function omitBacklogs(participants: Participants, all: Replies, pass: Pass | undefined): Replies {
+  const kept = new Map(
+    [...all].filter(([member, { next }]) => {
+      return pass === undefined ? next === undefined : participants.hasKeptUp(member);
+    }),
+  );
+  if (kept.size === all.size || !coversAllSlots(participants, kept)) return all;
+  for (const member of all.keys()) if (!kept.has(member)) participants.stragglers.add(member);
+  return kept;
+}
+
+/**
+ * Whether each slot has a majority of intact replicas among the replies. A member that has lost its
+ * disk does not count, because only all replies together show whether a majority has.
+ */
+function coversAllSlots(participants: Participants, replies: Replies): boolean {
+  const isIntact = (member: MemberIndex) => {
+    const reply = replies.get(member);
+    return reply !== undefined && !reply.hasLostDisk && reply.rebuilding.length === 0;
+  };
+  const { spans } = participants.context.map;
+  return spans.every(({ fromSlot }) => participants.hasMajority(fromSlot, isIntact));
+}
+
 /** Without this check, a consumer would seem up to date while it cannot see some slots. */
-function requireMajorities(participants: Participants, replies: ChangeListing['replies']): void {
+function requireMajorities(participants: Participants, replies: Replies): void {
   const { map } = participants.context;
   if (replies.size === map.present.length) return;
   const rebuilding = new Map(
     Array.from(replies, ([member, reply]) => [member, SlotSet.ofSpans(reply.rebuilding)]),
   );
-  const lacking = map.slotsWhere((slot) => !participants.hasReadQuorum(slot, () => true));
+  const lacking = map.slotsWhere((slot) => !participants.hasReadQuorum(slot, replies, () => true));
   for (const slot of rebuilding.values().reduce((all, slots) => all.union(slots), lacking)) {
     const isComplete = (member: MemberIndex) => !rebuilding.get(member)?.has(slot);
-    if (!participants.hasReadQuorum(slot, isComplete)) throw participants.noMajority(slot);
+    if (!participants.hasReadQuorum(slot, replies, isComplete)) throw participants.noMajority(slot);
   }
 }
 
-function mergeReplies(replies: ChangeListing['replies']): Pick<ChangeListing, 'keys' | 'next'> {
+function mergeReplies(replies: Replies): Pick<ChangeListing, 'keys' | 'next'> {
   const listings = Array.from(replies, ([member, { keys, next }]) => {
     return { items: keys.map(({ slot, key }) => ({ slot, key, member })), next };
   });

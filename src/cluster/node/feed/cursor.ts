@@ -13,7 +13,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { crc32 } from '../../../base/checksum.ts';
 import { badOption, hasCode } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
+import { descends, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { DiskState } from '../../../dynamo/protocol/disk-state.ts';
 import {
@@ -189,5 +189,40 @@ export function withFinishedPass(
     pass: undefined,
     paced,
     awaitsCollections: paced.some(({ isAwaited }) => isAwaited),
+  };
+}
+
+/** Returns the earlier position of each member that has a position in both. */
+export function takeOlderPositions(first: Positions, second: Positions): Positions {
+  const positions = new Map<MemberIndex, DiskState>();
+  for (const [member, state] of first) {
+    const other = second.get(member);
+    if (other === undefined) continue;
+    const isOlder = (state.run - other.run || state.sequence - other.sequence) <= 0;
+    positions.set(member, isOlder ? state : other);
+  }
+  return positions;
+}
+
+/**
+ * Returns a cursor that delivers all changes and resets that either cursor would deliver, or
+ * undefined if only a copy does. Both must be between two passes, without paced collections.
+ */
+export function takeOlderCursor(first: Cursor, second: Cursor): Cursor | undefined {
+  const isSameSource =
+    first.consumer === second.consumer &&
+    first.keyspace === second.keyspace &&
+    first.definedIn === second.definedIn;
+  const flushed = [first.flushed, second.flushed].find((each) => {
+    return descends(first.flushed, each) && descends(second.flushed, each);
+  });
+  if (!isSameSource || flushed === undefined) return undefined;
+  return {
+    ...first,
+    flushed,
+    atMs: Math.min(first.atMs, second.atMs),
+    positions: takeOlderPositions(first.positions, second.positions),
+    lostMembers: first.lostMembers.filter((member) => second.lostMembers.includes(member)),
+    epoch: Math.min(first.epoch, second.epoch),
   };
 }

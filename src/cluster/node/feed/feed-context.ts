@@ -25,9 +25,17 @@ export interface FeedDependencies {
   };
 }
 
+/** A request without whose response its step has gone on. */
+export interface UnawaitedRequest {
+  readonly sentMs: number;
+  readonly ended: Promise<void>;
+}
+
 export interface FeedContext extends ReplicationContext, FeedDependencies {
   /** The monotonic time at which each member has last let a request time out. */
   readonly timedOutMs: Map<MemberIndex, number>;
+  /** The oldest such request of each member that has not ended. */
+  readonly unawaited: Map<MemberIndex, UnawaitedRequest>;
   /** Sends a request to any member, including this node. Never rejects. */
   send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse>;
 }

@@ -14,10 +14,10 @@ import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type {
+  ChangeRange,
   FeedReply,
   FeedRequest,
   InKeyspace,
-  ListChanges,
   ListRemovals,
   ReadStates,
   ReplicaState,
@@ -72,6 +72,8 @@ export class FeedMember {
   ): Promise<FeedReply> {
     switch (request.kind) {
       case 'feed-list':
+        return this.#list({ ...request, prefixes: [request.prefix] }, sender);
+      case 'feed-list-prefixes':
         return this.#list(request, sender);
       case 'feed-read':
         return this.#read(request, sender);
@@ -87,13 +89,13 @@ export class FeedMember {
     return await this.#context.admission.run('scan', 0, work);
   }
 
-  async #list(request: ListChanges, sender: MemberIndex | undefined): Promise<FeedReply> {
+  async #list(request: ChangeRange, sender: MemberIndex | undefined): Promise<FeedReply> {
     const { marks } = this.#context.replica;
     const unapplied = await marks.listUnappliedKeys(request.keyspace, { sender });
     return await this.#admit(() => this.#listChanges(request, unapplied));
   }
 
-  async #listChanges(request: ListChanges, unapplied: readonly KeyAt[]): Promise<FeedReply> {
+  async #listChanges(request: ChangeRange, unapplied: readonly KeyAt[]): Promise<FeedReply> {
     const { engine, rebuild, rollback, watermarks } = this.#context;
     const { keyspace } = request;
     const state = rollback.settledState;

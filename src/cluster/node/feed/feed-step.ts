@@ -15,7 +15,13 @@ import type { ListedChanges } from '../../../dynamo/protocol/messages/feed-messa
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { mayHaveLostHistory } from '../../topology/disk-histories.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';
-import { type ChangedKey, type ChangeListing, listChanges, START } from './change-listing.ts';
+import {
+  type ChangedKey,
+  type ChangeListing,
+  type ListedPrefixes,
+  listChanges,
+  START,
+} from './change-listing.ts';
 import { CollectionPace } from './collection-pace.ts';
 import { cursorExpired } from './consumers.ts';
 import { type Cursor, type Membership, type Pass, withFinishedPass } from './cursor.ts';
@@ -23,6 +29,7 @@ import type { FeedContext } from './feed-context.ts';
 import { type KeyEvent, KeyEvents, type ValueSelection } from './key-events.ts';
 import { readMonotonically } from './monotonic-read.ts';
 import { Participants } from './participants.ts';
+import type { Patience } from './patience.ts';
 
 /** Each member lists at most this many keys in a step. */
 const LISTED_KEYS_MAX = 1_000;
@@ -35,9 +42,10 @@ export type ResetReason = 'start' | 'flush' | 'swap' | 'data-loss';
 export type StepEvent = KeyEvent | { readonly kind: 'reset'; readonly reason: ResetReason };
 
 /** What a consumer wants to see. */
-export interface Selection extends ValueSelection {
+export interface Selection extends ValueSelection, ListedPrefixes {
   readonly database: number;
-  readonly prefix: Buffer;
+  /** The patience of the current pass, if the selection is urgent. */
+  readonly patience?: Patience;
   mayRead(key: Buffer): boolean;
   /**
    * Whether the reader will fail at this value. A step ends before such a changed key, unless that
@@ -61,7 +69,9 @@ export class FeedStep {
     const { definitions, served } = context.map.topology;
     const keyspace = findKeyspace(served, String(selection.database)).number;
     const definedIn = findRecord(definitions, keyspace)?.since ?? 0;
-    this.#participants = new Participants(context, keyspace, cursor.pass);
+    const { isUrgent, patience } = selection;
+    const options = { isUrgent, patience, pass: cursor.pass };
+    this.#participants = new Participants(context, keyspace, options);
     this.#selection = selection;
     this.#beganMs = Math.floor(context.view.wallMs());
     this.#isSwapped = keyspace !== cursor.keyspace || definedIn !== cursor.definedIn;
@@ -71,6 +81,10 @@ export class FeedStep {
     );
     this.#membership = { epoch, present, lostMembers };
     this.cursor = { ...cursor, keyspace, definedIn };
+  }
+
+  get hasStragglers(): boolean {
+    return this.#participants.stragglers.size > 0;
   }
 
   /** Moves a new cursor past all existing keys. Rejects like run(). */
@@ -97,8 +111,9 @@ export class FeedStep {
     const due = pace.listDue().map(toChangedKey);
     yield* emit(createEvents(), due);
 
-    const { members } = this.#participants;
-    const positions = new Map([...pass.positions].filter(([member]) => members.has(member)));
+    const positions = new Map(
+      [...pass.positions].filter(([member]) => this.#participants.hasKeptUp(member)),
+    );
     const next = stop === undefined ? listing.next : { slot: stop.slot, after: stop.key };
     this.cursor = { ...this.cursor, paced: pace.list() };
     if (next === undefined) return this.#finishPass({ ...pass, positions });
@@ -124,7 +139,8 @@ export class FeedStep {
   }
 
   #list(count: number): Promise<ChangeListing> {
-    return listChanges(this.#participants, this.cursor, { prefix: this.#selection.prefix, count });
+    const { prefix, prefixes } = this.#selection;
+    return listChanges(this.#participants, this.cursor, { prefix, prefixes, count });
   }
 
   async #listFromScratch(count: number): Promise<ChangeListing> {
@@ -188,7 +204,7 @@ export async function* readStates(
 ): AsyncGenerator<KeyEvent> {
   assert(selection.isUrgent === true, 'no collection of the selection pauses');
   const { number } = findKeyspace(context.map.topology.served, String(selection.database));
-  const participants = new Participants(context, number, undefined);
+  const participants = new Participants(context, number, { isUrgent: true });
   const options = { hasDeletes: true, pace: new CollectionPace([], 0) };
   for (let unread = keys.map(toChangedKey); unread.length > 0; ) {
     const stop = yield* emit(new KeyEvents(participants, selection, options), unread);

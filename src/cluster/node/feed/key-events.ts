@@ -55,8 +55,11 @@ const NOT_ASSEMBLED = new KvorumError(
 export interface ValueSelection {
   readonly hasValues: boolean;
   /** Of a value that fails this test, the consumer gets no pages and no siblings. */
-  readonly isWanted?: (newest: ChunkValue) => boolean;
-  /** Set if a client waits for the events. Collections are then read without any pause. */
+  readonly isWanted?: (newest: ChunkValue, key: Buffer) => boolean;
+  /**
+   * Set if a client waits for the events. Collections are then read without any pause, and a
+   * majority of the members suffices (participants.ts).
+   */
   readonly isUrgent?: boolean;
   /** Whether a collection whose pages were lost with a member counts as absent. */
   readonly skipsDamagedKeys?: boolean;
@@ -95,15 +98,15 @@ export class KeyEvents {
     }
   }
 
-  #needsPages({ object }: KeyState): boolean {
+  #needsPages({ key, object }: KeyState): boolean {
     if (hasPagedSibling(object, this.#nowMs)) return false;
     const [newest] = visibleSiblings(object, this.#nowMs);
-    return newest !== undefined && idOf(newest) !== NO_PAGES && this.#needsValue(newest);
+    return newest !== undefined && idOf(newest) !== NO_PAGES && this.#needsValue(newest, key);
   }
 
-  #needsValue(newest: ChunkValue): boolean {
+  #needsValue(newest: ChunkValue, key: Buffer): boolean {
     const { hasValues, isWanted } = this.#selection;
-    return hasValues && (isWanted?.(newest) ?? true);
+    return hasValues && (isWanted?.(newest, key) ?? true);
   }
 
   /** Returns the object with the bytes of its paged strings. */
@@ -123,7 +126,7 @@ export class KeyEvents {
     const { slot, key } = state;
     const { hasValues, isWanted } = this.#selection;
     const [newest] = visibleSiblings(state.object, this.#nowMs);
-    if (newest !== undefined && isWanted?.(newest) === false) return [newest];
+    if (newest !== undefined && isWanted?.(newest, key) === false) return [newest];
     const needsAssembly = hasValues && hasPagedSibling(state.object, this.#nowMs);
     const object = needsAssembly ? await this.#assemble(state) : state.object;
     const { context, scope } = this.participants;

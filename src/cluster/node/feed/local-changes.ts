@@ -1,9 +1,10 @@
 // Lists the keys that this node's engine has written or removed since a sequence. The work for one
 // listing is bounded, however large a slot is and however few of its keys have changed.
 
+import type { Slot } from '../../../base/ids.ts';
 import { scanClientKeys } from '../../../dynamo/local-data/client-keys.ts';
 import type {
-  ListChanges,
+  ChangeRange,
   ListedKeys,
   ScanPosition,
   SlotKey,
@@ -12,11 +13,14 @@ import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import type { BaseContext } from '../../../dynamo/replication/replica/base-context.ts';
 import type { ScanLimits, ScanRange } from '../../../parts/storage/engine.ts';
 import { isCovered, mergeChanges } from '../../keyspace/slot-reads/merged-changes.ts';
+import { PrefixSet } from './prefix-set.ts';
 
 const KEY_BYTES_MAX = 256 * 1024;
 const REMOVALS_MAX = 4_096;
 /** Number of reads of the engine for one listing. Each read takes at most a few milliseconds. */
 const READS_MAX = 16;
+/** A copy scans the engine once for each prefix, so further prefixes are combined. */
+const SCANNED_PREFIXES_MAX = 8;
 const READ_LIMITS = {
   entriesMax: 512,
   bytesMax: 512 * 1024,
@@ -24,7 +28,7 @@ const READ_LIMITS = {
   copiesLazily: true,
 };
 
-type ListedRange = Pick<ListChanges, 'keyspace' | 'from' | 'toSlot'>;
+type ListedRange = Pick<ChangeRange, 'keyspace' | 'from' | 'toSlot'>;
 
 interface Changes {
   /** The sequence of the engine after which a write is a change. */
@@ -40,43 +44,49 @@ interface Portion {
 
 type ReadKeys = (range: ScanRange, limits: ScanLimits) => Promise<Portion>;
 
-/** Lists the changed keys of clients that have the prefix. Rejects if Engine.scan does. */
+/** Lists the changed keys of clients that have one of the prefixes. Rejects if Engine.scan does. */
 export async function listChangedKeys(
   context: BaseContext,
-  request: ListChanges,
+  request: ChangeRange,
   { since, unapplied }: Changes,
 ): Promise<ListedKeys> {
   const { engine } = context;
-  const { count, prefix } = request;
-  const isWanted = (at: SlotKey) => !isPage(at) && prefix.equals(at.key.subarray(0, prefix.length));
-  const readStored: ReadKeys = async (range, limits) => {
-    const recent = engine.recentKeys(range, since);
-    if (recent !== undefined)
-      return { keys: Iterator.from(recent).filter(isWanted), next: undefined };
-    const { entries, next } = await scanClientKeys(engine, range, {
-      ...limits,
-      changedSince: since,
-      prefix,
-    });
-    return { keys: entries, next };
-  };
-  const wanted = unapplied.filter(isWanted);
-  return await collect(context, request, count, async (range, limits) => {
-    return addKeys(await readStored(range, limits), range, wanted);
+  const { count, from, keyspace, toSlot } = request;
+  const prefixes = PrefixSet.ofBuffers(request.prefixes);
+  const isWanted = (at: SlotKey) => !isPage(at) && prefixes.covers(at.key.toString('latin1'));
+  const range = { keyspace, fromSlot: from.slot, toSlot, after: from.after };
+  const recent = engine.recentKeys(range, since, (key) => prefixes.covers(key));
+  const listings: ListedKeys[] = [];
+  if (recent !== undefined) {
+    const keys = Iterator.from(recent).filter((at) => !isPage(at));
+    listings.push(await collect(context, request, count, async () => ({ keys, next: undefined })));
+  } else {
+    // Each scan would pass over all later writes, so only a copy has several scans.
+    for (const prefix of prefixes.widen(since === 0 ? SCANNED_PREFIXES_MAX : 1).toBuffers()) {
+      const lastSlot = Math.min(
+        toSlot,
+        ...listings.map(({ next }) => next?.slot ?? toSlot),
+      ) as Slot;
+      const scan: ReadKeys = async (rest, limits) => {
+        const found = await scanClientKeys(engine, rest, {
+          ...limits,
+          changedSince: since,
+          prefix,
+        });
+        return { keys: found.entries.filter(isWanted), next: found.next };
+      };
+      listings.push(await collect(context, { ...request, toSlot: lastSlot }, count, scan));
+    }
+  }
+  const marked = unapplied.filter(isWanted).filter((at) => {
+    return at.slot <= toSlot && !isCovered(at, from);
   });
-}
-
-/** Adds the keys that belong to a portion, which was read from the start of `range`. */
-function addKeys(portion: Portion, range: ScanRange, keys: readonly SlotKey[]): Portion {
-  const start = startOf(range);
-  const added = keys.filter((at) => at.slot <= range.toSlot && !isCovered(at, start));
-  if (added.length === 0) return portion;
-  const { next } = portion;
-  const merged = mergeChanges([
-    { items: [...portion.keys], next: next && startOf(next) },
-    { items: added, next: undefined },
-  ]);
-  return { keys: merged.keys.map(([first]) => first), next };
+  if (marked.length > 0) listings.push({ keys: marked, next: undefined });
+  if (listings.length === 1 && marked.length === 0) return listings[0] as ListedKeys;
+  const merged = mergeChanges(listings.map(({ keys, next }) => ({ items: keys, next })));
+  const keys = merged.keys.map(([first]) => first);
+  const limited = await collect(context, request, count, async () => ({ keys, next: undefined }));
+  return { keys: limited.keys, next: limited.next ?? merged.next };
 }
 
 function startOf({ fromSlot, after }: ScanRange): ScanPosition {

@@ -8,7 +8,6 @@ import { decodeObject, encodeObject } from '../../../dynamo/causality/object-for
 import { EMPTY_OBJECT, isBehind } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { mergeCopies } from '../../../dynamo/protocol/keyspace.ts';
 import type { ReplicaState } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import type { ChangedKey } from './change-listing.ts';
@@ -53,43 +52,46 @@ export async function readMonotonically(
       current: new Set(),
     };
   });
-  await Promise.all(
-    Array.from(participants.members, (member) => fetchCopies(participants, member, all)),
-  );
+  const reads = await fetchCopies(participants, all);
   participants.checkEpoch();
-  const reads = takeAnswered(participants, all);
   for (const read of reads) merge(participants, read);
   const unstable = reads.filter((read) => !isOnMajority(participants, read));
-  await Promise.all(
-    Array.from(participants.members, (member) => writeBack(participants, member, unstable)),
-  );
+  if (unstable.length > 0) await writeBack(participants, unstable);
   participants.checkEpoch();
   const failed = unstable.find((read) => !isOnMajority(participants, read));
   if (failed !== undefined) throw participants.noMajority(failed.changed.slot);
   return reads.map(({ changed, merged }) => ({ ...changed, object: merged }));
 }
 
-async function fetchCopies(
-  participants: Participants,
-  member: MemberIndex,
-  all: readonly KeyRead[],
-): Promise<void> {
-  const reads = all.filter(({ sources }) => sources.includes(member));
-  if (reads.length === 0) return;
-  const keys = reads.map(({ changed }) => changed);
-  const request = { ...participants.scope, kind: 'feed-read', keys } as const;
-  const reply = await participants.ask(member, request, 'feed-states');
-  for (const [index, state] of reply?.states.entries() ?? [])
-    reads[index]?.copies.set(member, state);
+/** Returns the first reads, with their copies. */
+async function fetchCopies(participants: Participants, all: readonly KeyRead[]) {
+  const responders = new Set<MemberIndex>();
+  const listReadsOf = (member: MemberIndex) => all.filter((read) => read.sources.includes(member));
+  const hasMajority = ({ changed, copies }: KeyRead) =>
+    participants.hasMajority(changed.slot, (member) => copies.get(member)?.isComplete === true);
+  await participants.askAll({
+    expected: 'feed-states',
+    createRequest: (member) => {
+      const keys = listReadsOf(member).map(({ changed }) => changed);
+      return keys.length === 0 ? undefined : { ...participants.scope, kind: 'feed-read', keys };
+    },
+    takeReply: (member, { states }) => {
+      const reads = listReadsOf(member);
+      for (const [index, state] of states.entries()) reads[index]?.copies.set(member, state);
+      responders.add(member);
+    },
+    isEnough: () => takeAnswered(responders, all).every(hasMajority),
+  });
+  return takeAnswered(responders, all);
 }
 
 /** Returns the reads before the first key that a reply had no room for. */
-function takeAnswered({ members }: Participants, all: readonly KeyRead[]): KeyRead[] {
+function takeAnswered(responders: ReadonlySet<MemberIndex>, all: readonly KeyRead[]): KeyRead[] {
   const reads: KeyRead[] = [];
   let bytes = 0;
   for (const read of all) {
     const { copies, sources } = read;
-    if (sources.some((member) => members.has(member) && !copies.has(member))) break;
+    if (sources.some((member) => responders.has(member) && !copies.has(member))) break;
     reads.push(read);
     // The limit also lets the objects that are written back fit into one message.
     bytes += copies.values().reduce((most, { object }) => Math.max(most, object.length), 0);
@@ -101,7 +103,7 @@ function takeAnswered({ members }: Participants, all: readonly KeyRead[]): KeyRe
 function merge(participants: Participants, read: KeyRead): void {
   const { changed, copies } = read;
   const isComplete = (member: MemberIndex) => copies.get(member)?.isComplete === true;
-  if (!participants.hasReadQuorum(changed.slot, isComplete))
+  if (!participants.hasReadQuorum(changed.slot, copies, isComplete))
     throw participants.noMajority(changed.slot);
   const keyspace = participants.context.view.keyspace(participants.scope.keyspace);
   const decoded = Array.from(copies, ([member, { object }]) => ({
@@ -113,31 +115,26 @@ function merge(participants: Participants, read: KeyRead): void {
     if (!isBehind(copy, read.merged)) read.current.add(member);
 }
 
-/** A migrating slot needs a majority on both sides, like any write. */
-function isOnMajority({ context, scope }: Participants, { changed, current }: KeyRead): boolean {
-  const keyspace = context.view.keyspace(scope.keyspace, changed.slot);
-  const primaries = context.view.primaries(keyspace, changed.slot);
-  const others = context.view.otherSide(keyspace, changed.slot)?.primaries ?? primaries;
-  return [primaries, others].every((side) => {
-    return side.filter((member) => current.has(member)).length >= majority(side.length);
-  });
+function isOnMajority(participants: Participants, { changed, current }: KeyRead): boolean {
+  return participants.hasMajority(changed.slot, (member) => current.has(member));
 }
 
-async function writeBack(
-  participants: Participants,
-  member: MemberIndex,
-  unstable: readonly KeyRead[],
-): Promise<void> {
-  const reads = unstable.filter(
-    ({ holders, current }) => holders.includes(member) && !current.has(member),
-  );
-  if (reads.length === 0) return;
-  const objects = reads.map(({ changed: { slot, key }, merged }) => ({
-    slot,
-    key,
-    object: encodeObject(merged),
-  }));
-  const request = { ...participants.scope, kind: 'feed-store', objects } as const;
-  if ((await participants.ask(member, request, 'feed-stored')) === undefined) return;
-  for (const { current } of reads) current.add(member);
+function writeBack(participants: Participants, unstable: readonly KeyRead[]): Promise<void> {
+  const listStaleIn = (member: MemberIndex) =>
+    unstable.filter(({ holders, current }) => holders.includes(member) && !current.has(member));
+  return participants.askAll({
+    expected: 'feed-stored',
+    isOptional: true,
+    createRequest: (member) => {
+      const objects = listStaleIn(member).map(({ changed: { slot, key }, merged }) => {
+        return { slot, key, object: encodeObject(merged) };
+      });
+      if (objects.length === 0) return undefined;
+      return { ...participants.scope, kind: 'feed-store', objects };
+    },
+    takeReply: (member) => {
+      for (const { current } of listStaleIn(member)) current.add(member);
+    },
+    isEnough: () => unstable.every((read) => isOnMajority(participants, read)),
+  });
 }

@@ -10,9 +10,8 @@ import { decodeEnvelope, sizeOfValue, typeOfValue } from '../../../parts/datatyp
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { PageNumber, Pages } from '../../../parts/datatypes/tree/pages.ts';
 import type { Unindexable } from '../../../parts/search/analysis.ts';
-import { coversKey, type IndexDefinition } from '../../../parts/search/definition.ts';
+import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import type { Source } from '../../../parts/search/source.ts';
-import type { Selection } from '../feed/feed-step.ts';
 import type { KeyEvent } from '../feed/key-events.ts';
 
 /**
@@ -20,53 +19,43 @@ import type { KeyEvent } from '../feed/key-events.ts';
  * without a prefix would otherwise read every huge hash of its database again and again.
  */
 const DOCUMENT_BYTES_MAX = 32 * 1024 * 1024;
-const TOO_LARGE: Unindexable = { reason: `the hash has more than ${DOCUMENT_BYTES_MAX} bytes` };
+const TOO_LARGE = `the hash has more than ${DOCUMENT_BYTES_MAX} bytes`;
 const FIELDS_PER_STEP = 1_024;
 
-export interface Document {
+interface Typed {
+  readonly type: IndexDefinition['keyType'];
+}
+
+/** Tells which values are documents. */
+interface Coverage {
+  hasIndexFor(key: Buffer, value: ChunkValue): boolean;
+}
+
+export interface Document extends Typed {
   readonly source: Source;
   /** In cluster time. Both are infinite if there is no such expiry. */
   readonly expiresAtMs: number;
   readonly nextFieldExpiryMs: number;
 }
 
-/** What a key holds for an index. It is undefined if the key is missing or has another type. */
-export type KeyContent = Document | Unindexable | undefined;
+/** What a key holds. It is undefined if the key is missing, or no index has its type. */
+export type KeyContent = Document | (Unindexable & Typed) | undefined;
 
 export function isDocument(content: KeyContent): content is Document {
   return content !== undefined && 'source' in content;
 }
 
-/** Returns what an index reads from the feed. */
-export function selectDocuments(database: number, definition: IndexDefinition): Selection {
-  return {
-    database,
-    prefix: Buffer.from(definition.prefixes.reduce(findCommonPrefix), 'latin1'),
-    hasValues: true,
-    isUrgent: true,
-    skipsDamagedKeys: true,
-    isWanted: (value) => typeOfValue(value) === definition.keyType && !isTooLarge(value),
-    mayRead: (key) => coversKey(definition, key.toString('latin1')),
-  };
-}
-
-function findCommonPrefix(first: string, second: string): string {
-  let length = 0;
-  while (length < first.length && first[length] === second[length]) length += 1;
-  return first.slice(0, length);
-}
-
-function isTooLarge(value: ChunkValue): boolean {
+export function isTooLarge(value: ChunkValue): boolean {
   return sizeOfValue(value) > DOCUMENT_BYTES_MAX;
 }
 
 /** Decodes one sequence of events, in which the pages of a collection precede its key. */
 export class DocumentDecoder {
-  readonly #definition: IndexDefinition;
+  readonly #coverage: Coverage;
   #pages = new Map<PageNumber, Buffer>();
 
-  constructor(definition: IndexDefinition) {
-    this.#definition = definition;
+  constructor(coverage: Coverage) {
+    this.#coverage = coverage;
   }
 
   addPages({ pages }: Extract<KeyEvent, { kind: 'pages' }>): void {
@@ -74,12 +63,13 @@ export class DocumentDecoder {
   }
 
   /** Leaves out the fields that have expired by `nowMs`. */
-  *decode({ values }: Extract<KeyEvent, { kind: 'key' }>, nowMs: number): Steps<KeyContent> {
+  *decode({ key, values }: Extract<KeyEvent, { kind: 'key' }>, nowMs: number): Steps<KeyContent> {
     const pages = this.#pages;
     if (pages.size > 0) this.#pages = new Map();
     const [value] = values;
-    if (value === undefined || typeOfValue(value) !== this.#definition.keyType) return undefined;
-    if (isTooLarge(value)) return TOO_LARGE;
+    if (value === undefined || !this.#coverage.hasIndexFor(key, value)) return undefined;
+    const type = typeOfValue(value) as Typed['type'];
+    if (isTooLarge(value)) return { type, reason: TOO_LARGE };
     const expiresAtMs = value.expiresAt || Number.POSITIVE_INFINITY;
     const collection = Collection.open(decodeEnvelope(value.value).head, new ReadOnlyPages(pages));
     const fields = new Map<string, Buffer>();
@@ -87,7 +77,7 @@ export class DocumentDecoder {
     let count = 0;
     for (const part of partsOf(collection)) {
       if (part.kind === 'element') {
-        return { source: { type: 'json', text: part.value }, expiresAtMs, nextFieldExpiryMs };
+        return { type, source: { type: 'json', text: part.value }, expiresAtMs, nextFieldExpiryMs };
       }
       assert(part.kind === 'field', 'a document is a hash or a JSON value');
       if (++count % FIELDS_PER_STEP === 0) yield;
@@ -96,7 +86,7 @@ export class DocumentDecoder {
       nextFieldExpiryMs = Math.min(nextFieldExpiryMs, part.expiresAt ?? nextFieldExpiryMs);
     }
     if (fields.size === 0) return undefined;
-    return { source: { type: 'hash', fields }, expiresAtMs, nextFieldExpiryMs };
+    return { type, source: { type: 'hash', fields }, expiresAtMs, nextFieldExpiryMs };
   }
 }
 

@@ -1,12 +1,11 @@
 // The consumers of the change feed that stand for the indexes of this node: one for each database,
-// however many indexes it has. Each index has its own cursor, and the consumer acknowledges only
-// what all of them have passed.
+// however many indexes it has. Builds and files have cursors of their own, and the consumer
+// acknowledges only what all cursors have passed.
 
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import type { DiskState } from '../../../dynamo/protocol/disk-state.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { AcknowledgedCursor, Registration } from '../feed/consumers.ts';
-import { type Cursor, listPassedPositions } from '../feed/cursor.ts';
+import { type Cursor, listPassedPositions, takeOlderPositions } from '../feed/cursor.ts';
 import type { SearchContext } from './search-context.ts';
 
 /** A node that is down for longer copies its indexes again, so that removals do not pile up. */
@@ -70,17 +69,9 @@ export async function acknowledgeOldest(
 type Acknowledged = Required<AcknowledgedCursor>;
 
 function takeOlderParts(first: Acknowledged, second: Acknowledged): Acknowledged {
-  const positions = [...first.positions].flatMap(([member, state]) => {
-    const other = second.positions.get(member);
-    return other === undefined ? [] : [[member, takeOlderState(state, other)] as const];
-  });
   return {
     atMs: Math.min(first.atMs, second.atMs),
     currentMs: Math.min(first.currentMs, second.currentMs),
-    positions: new Map(positions),
+    positions: takeOlderPositions(first.positions, second.positions),
   };
-}
-
-function takeOlderState(first: DiskState, second: DiskState): DiskState {
-  return (first.run - second.run || first.sequence - second.sequence) <= 0 ? first : second;
 }

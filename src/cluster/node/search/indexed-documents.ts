@@ -1,6 +1,6 @@
-// The documents of one index in the memory of a node. The index itself leaves out expired keys. An
-// expired field changes what a document matches, so such a document must be read again, and this
-// class knows when.
+// The documents of one index in the memory of a node. Queries leave out expired keys, and this
+// class frees them. An expired field changes what a document matches, so such a document must be
+// read again, and this class knows when.
 
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../parts/search/definition.ts';
@@ -10,6 +10,11 @@ import { isDocument, type KeyContent } from './documents.ts';
 /** The memory of an entry in a map, with its key of a usual length. */
 const EXPIRY_ENTRY_BYTES = 128;
 const ENTRIES_PER_STEP = 16_384;
+/**
+ * The search for expired keys visits all documents. After it, a millisecond passes for each this
+ * many documents, so that it takes about a hundredth of the time.
+ */
+const VISITS_PER_MS = 200;
 
 export class IndexedDocuments {
   readonly index: SearchIndex;
@@ -17,6 +22,9 @@ export class IndexedDocuments {
   readonly #fieldExpiries = new Map<string, number>();
   /** No field expires before this time. */
   #earliestMs = Number.POSITIVE_INFINITY;
+  /** No key expires before this time. It is unknown at first, because a file may be loaded. */
+  #earliestKeyMs = 0;
+  #removedMs = 0;
 
   constructor(definition: IndexDefinition) {
     this.index = new SearchIndex(definition);
@@ -39,6 +47,7 @@ export class IndexedDocuments {
     const wasKnown = this.index.has(key) || this.#fieldExpiries.has(key);
     if (isDocument(content)) {
       yield* this.index.put(key, content.source, content.expiresAtMs);
+      this.#earliestKeyMs = Math.min(this.#earliestKeyMs, content.expiresAtMs);
       this.setFieldExpiry(key, content.nextFieldExpiryMs);
       return true;
     }
@@ -53,9 +62,30 @@ export class IndexedDocuments {
     this.#earliestMs = Math.min(this.#earliestMs, atMs);
   }
 
+  isRemovalDue(nowMs: number): boolean {
+    const restMs = this.index.size / VISITS_PER_MS;
+    return nowMs >= this.#earliestKeyMs && Math.abs(nowMs - this.#removedMs) >= restMs;
+  }
+
+  /** Removes the keys that have expired by `nowMs`. */
+  *removeExpired(nowMs: number): Steps<void> {
+    let earliestMs = Number.POSITIVE_INFINITY;
+    let count = 0;
+    for (const { expiresAtMs, key } of this.index.documents()) {
+      if (expiresAtMs <= nowMs) yield* this.apply(key, undefined);
+      else earliestMs = Math.min(earliestMs, expiresAtMs);
+      if (++count % ENTRIES_PER_STEP === 0) yield;
+    }
+    this.#earliestKeyMs = earliestMs;
+    this.#removedMs = nowMs;
+  }
+
+  mayBeOutdated(nowMs: number): boolean {
+    return nowMs >= this.#earliestMs;
+  }
+
   /** Returns the keys that were indexed with a field that has expired by `nowMs`. */
   *listOutdated(nowMs: number): Steps<string[]> {
-    if (nowMs < this.#earliestMs) return [];
     const keys: string[] = [];
     let earliestMs = Number.POSITIVE_INFINITY;
     let count = 0;

@@ -18,6 +18,9 @@ export interface SearchDependencies extends BaseContext {
 export interface SearchContext extends SearchDependencies {
   readonly steps: StepRunner;
   readonly counters: SearchCounters;
+  /** Throws CLOSED if the node is stopping. */
+  readonly checkOpen: () => void;
+  readonly onIndexBuilt: () => void;
 }
 
 export interface SearchCounters {

@@ -1,33 +1,35 @@
-// The search indexes of a node. docs/internals/data-transfer.md#search-indexes explains the design.
+// The search indexes of a node. docs/internals/search.md explains the design.
 //
 //   definitions   in the topology (index-definitions.ts)
-//   documents     in the memory of each node that has been asked (index-follower.ts), and in a file
-//   changes       from the change feed (documents.ts, index-consumers.ts)
+//   documents     in the memory of each node that has been asked (held-index.ts), and in a file
+//   changes       from the change feed, once for each database (database-indexes.ts)
 //
 // A node builds an index for its first query, and keeps it current from then on. No write knows of
 // any index.
 
-import { printable } from '../../../base/byte-text.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
-import { formatByteSize } from '../../../base/size-text.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import { type IndexDefinition, parseRecordedDefinition } from '../../../parts/search/definition.ts';
+import type { Field } from '../../../parts/search/schema-field.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
-import { formatIndexRecord, type IndexRecord, nameOfIndex } from '../../topology/index-records.ts';
+import { formatIndexRecord, type IndexRecord } from '../../topology/index-records.ts';
+import { DatabaseIndexes } from './database-indexes.ts';
+import { listDocumentKeys } from './document-keys.ts';
+import { CLOSED, HeldIndex } from './held-index.ts';
 import { acknowledgeOldest, findOwnConsumers, listAbandonedConsumers } from './index-consumers.ts';
 import { IndexDefinitions, type IndexName } from './index-definitions.ts';
 import { nameOfIndexFile, parseIndexFileName } from './index-file.ts';
-import { IndexFollower } from './index-follower.ts';
+import { IndexMemory } from './index-memory.ts';
 import {
   type SearchContext,
   type SearchCounters,
   type SearchDependencies,
   StepRunner,
 } from './search-context.ts';
+import { extendsDefinition } from './used-fields.ts';
+import { waitWhileActive } from './waiters.ts';
 
-/** Below this size, no map of an index can reach the limit of V8, which is 2^24 entries. */
-const HEAP_BYTES_MAX = 2.5e9;
-/** Without queries, an index reads the changes this often, so that no query finds a backlog. */
+/** Without queries, the indexes read the changes this often, so that no query finds a backlog. */
 const UPKEEP_INTERVAL_MS = 5_000;
 /** A dropped index stays this long, because some programs drop and create theirs at each start. */
 const LINGER_MS = 60_000;
@@ -37,7 +39,7 @@ const SAVED_CHANGES_MIN = 1_000;
 export interface SearchOptions {
   /** The part of the JavaScript heap that the indexes may take. */
   readonly heapBytesMax?: number | undefined;
-  /** The simulator lowers this, so that its few documents are saved. See FollowerOptions. */
+  /** The simulator lowers this, so that its few documents are saved. See HeldIndexOptions. */
   readonly savedChangesMin?: number | undefined;
 }
 
@@ -50,75 +52,145 @@ export interface SearchFigures extends SearchCounters {
 }
 
 /** An index that has every write which was acknowledged before it was opened. */
-export interface OpenedIndex<Prepared> extends Pick<IndexFollower, 'readDocuments'> {
+export interface OpenedIndex<Prepared> extends Pick<HeldIndex, 'readDocuments'> {
   readonly index: SearchIndex;
   readonly prepared: Prepared;
 }
 
-interface HeldIndex {
-  readonly follower: IndexFollower;
-  /** The monotonic time at which this node has noticed that the index is dropped. */
-  droppedMs: number | undefined;
+export interface OpenOptions<Prepared> {
+  /** Called regularly during each wait. It throws if the query has been given up. */
+  readonly checkActive?: () => void;
+  /** Returns the fields that the query needs. By default, it needs all fields. */
+  readonly listFields?: ((prepared: Prepared) => Iterable<Field>) | undefined;
+}
+
+interface IndexUse<Prepared> extends OpenOptions<Prepared> {
+  readonly prepare: (definition: IndexDefinition) => Prepared;
+  readonly checkActive: () => void;
+}
+
+/** What this node holds of an index. */
+export interface IndexState {
+  readonly record: IndexRecord;
+  readonly state: 'building' | 'ready' | 'overflowed';
+  readonly documents: number;
+  readonly memoryBytes: number;
+  /** The error of the queries of an index that has overflowed. */
+  readonly overflow: KvorumError | undefined;
 }
 
 export class SearchIndexes {
   readonly definitions: IndexDefinitions;
   readonly #context: SearchContext;
   readonly #options: SearchOptions;
+  readonly #memory: IndexMemory;
   /** The indexes of this node, by their formatted records. */
   readonly #held = new Map<string, HeldIndex>();
+  readonly #databases = new Map<number, DatabaseIndexes>();
   readonly #startedMs: number;
   #nextUpkeepMs = 0;
+  /** The running calls of listDocumentKeys(), which need their consumers. */
+  #listingCount = 0;
   #hasListedFiles = false;
   #isClosed = false;
 
   constructor(dependencies: SearchDependencies, options: SearchOptions = {}) {
-    const counters = { passes: 0, copies: 0, loads: 0, saves: 0, changes: 0, overflows: 0 };
-    this.#context = { ...dependencies, counters, steps: new StepRunner(dependencies) };
+    this.#context = {
+      ...dependencies,
+      counters: { passes: 0, copies: 0, loads: 0, saves: 0, changes: 0, overflows: 0 },
+      steps: new StepRunner(dependencies),
+      checkOpen: () => {
+        if (this.#isClosed) throw CLOSED;
+      },
+      onIndexBuilt: () => this.#retireDropped(),
+    };
     this.#options = options;
+    this.#memory = new IndexMemory(dependencies, options.heapBytesMax);
     this.#startedMs = dependencies.clock.monotonicMs();
     this.definitions = new IndexDefinitions(dependencies);
   }
 
   get figures(): SearchFigures {
+    const held = [...this.#held.values()];
     return {
       ...this.#context.counters,
-      indexes: this.#listFollowers().filter((each) => !each.hasOverflowed).length,
-      documents: this.#sumUp(({ index }) => index.size),
-      memoryBytes: this.#sumUp(({ memoryBytes }) => memoryBytes),
-      memoryBytesMax: this.#memoryBytesMax,
+      indexes: held.filter(({ overflow }) => overflow === undefined).length,
+      documents: held.reduce((sum, { documents }) => sum + documents.index.size, 0),
+      memoryBytes: held.reduce((sum, { documents }) => sum + documents.memoryBytes, 0),
+      memoryBytesMax: this.#memory.bytesMax,
     };
+  }
+
+  /** The share of their memory that the indexes use, or of their heap if that is greater. */
+  get usedShare(): number {
+    return this.#memory.usedShare;
   }
 
   /**
    * Brings an index up to date, or resolves with undefined if it does not exist. `prepare` is
-   * called first, so that a bad or forbidden query fails early and builds no index. Rejects with
-   * the errors of `prepare`, with OUT_OF_MEMORY and with NO_ANSWER.
+   * called first, so that a bad or forbidden query fails early and builds no index. It is called
+   * again for each other definition that the query meets. Rejects with the errors of `prepare` and
+   * `checkActive`, and with OUT_OF_MEMORY, OVERLOADED and NO_ANSWER.
    */
   async open<Prepared>(
     name: IndexName,
     prepare: (definition: IndexDefinition) => Prepared,
+    options: OpenOptions<Prepared> = {},
   ): Promise<OpenedIndex<Prepared> | undefined> {
-    for (let record = await this.definitions.find(name); record !== undefined; ) {
-      const outcome = await this.#openRecord(record, prepare).catch((error: Error) => error);
-      this.#reportMemory();
+    const { checkActive = () => {} } = options;
+    const use = { ...options, prepare, checkActive };
+    let record =
+      this.definitions.findKnown(name) ??
+      (await waitWhileActive(this.#context.clock, this.definitions.find(name), checkActive));
+    while (record !== undefined) {
+      const outcome = await this.#openRecord(record, use).catch((error: Error) => error);
       const latest = this.definitions.findKnown(name);
-      if (
-        latest === record ||
-        (latest && formatIndexRecord(latest) === formatIndexRecord(record))
-      ) {
+      const isSame =
+        latest === record || (latest && formatIndexRecord(latest) === formatIndexRecord(record));
+      // An index may be dropped and defined again, or give way to its successor, during the wait.
+      if (isSame && (outcome !== CLOSED || this.#isClosed)) {
         if (outcome instanceof Error) throw outcome;
         return outcome;
       }
+      checkActive();
       record = latest;
     }
     return undefined;
   }
 
+  /** Returns the states of the defined indexes that this node holds. */
+  listStates(): IndexState[] {
+    return this.definitions.known.flatMap((record) => this.stateOf(record) ?? []);
+  }
+
+  /** Returns undefined if this node has not been asked for the index. */
+  stateOf(record: IndexRecord): IndexState | undefined {
+    const held = this.#held.get(formatIndexRecord(record));
+    if (held === undefined) return undefined;
+    const progress = this.#isReady(held) ? 'ready' : 'building';
+    return {
+      record,
+      state: held.overflow === undefined ? progress : 'overflowed',
+      documents: held.documents.index.size,
+      memoryBytes: held.documents.memoryBytes,
+      overflow: held.overflow?.error,
+    };
+  }
+
+  /** Lists the keys that an index covers, without that index. See document-keys.ts. */
+  async *listDocumentKeys(record: IndexRecord, checkActive = () => {}): AsyncGenerator<string[]> {
+    this.#listingCount += 1;
+    try {
+      yield* listDocumentKeys(this.#context, record, checkActive);
+    } finally {
+      this.#listingCount -= 1;
+    }
+  }
+
   /** Begins to build an index, because its first query is likely to come to this node. */
   build(name: IndexName): void {
     const record = this.definitions.findKnown(name);
-    if (record !== undefined) void this.#hold(record).maintain();
+    if (record !== undefined) this.#databaseOf(record).build(this.#hold(record));
   }
 
   /** Runs a computation on an index in time slices. See StepRunner.run(). */
@@ -141,60 +213,170 @@ export class SearchIndexes {
       if (defined.has(text)) held.droppedMs = undefined;
       else if (held.droppedMs === undefined) {
         held.droppedMs = this.#context.clock.monotonicMs();
-        for (const follower of this.#listFollowers()) follower.forgetOverflow();
+        this.#buildSuccessor(held);
+        this.#endOverflowRests();
       }
     }
+    this.#retireDropped();
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all(this.#listFollowers().map((follower) => follower.close()));
+    await Promise.all(Array.from(this.#held.values(), (held) => held.close()));
   }
 
   /** Shows this node the latest topology, in which the index may have another definition. */
   async #openRecord<Prepared>(
     record: IndexRecord,
-    prepare: (definition: IndexDefinition) => Prepared,
+    use: IndexUse<Prepared>,
   ): Promise<OpenedIndex<Prepared>> {
-    const held = this.#held.get(formatIndexRecord(record))?.follower;
-    const definition = held?.documents.index.definition ?? parseRecordedDefinition(record.words);
+    const known = this.#held.get(formatIndexRecord(record));
+    const definition = known?.definition ?? parseRecordedDefinition(record.words);
     let prepared: Prepared;
     try {
-      prepared = prepare(definition);
+      prepared = use.prepare(definition);
     } catch (error) {
       // The query may name a field that was added while this node was away.
-      await this.definitions.list();
+      await waitWhileActive(this.#context.clock, this.definitions.list(), use.checkActive);
       throw error;
     }
-    const follower = held ?? this.#hold(record, definition);
-    const index = await follower.catchUp();
-    return { index, prepared, readDocuments: follower.readDocuments.bind(follower) };
+    const latest = known ?? this.#hold(record, definition);
+    const database = this.#databaseOf(record);
+    const earlier = this.#isReady(latest) ? undefined : this.#findStandIn(latest, prepared, use);
+    if (earlier !== undefined) {
+      database.build(latest);
+      prepared = use.prepare(earlier.definition);
+    }
+    const held = earlier ?? latest;
+    const index = await database.catchUp(held, use.checkActive);
+    this.#memory.update(held);
+    return { index, prepared, readDocuments: held.readDocuments };
   }
 
-  #hold(record: IndexRecord, definition?: IndexDefinition): IndexFollower {
+  /** Returns a complete index from before FT.ALTER, if it has all fields that the query needs. */
+  #findStandIn<Prepared>(
+    latest: HeldIndex,
+    prepared: Prepared,
+    { listFields }: IndexUse<Prepared>,
+  ): HeldIndex | undefined {
+    if (listFields === undefined) return undefined;
+    const needed = [...listFields(prepared)];
+    return this.#listDropped().find((earlier) => {
+      const hasFields = needed.every(({ ordinal }) => ordinal < earlier.definition.fields.length);
+      return hasFields && this.#isReady(earlier) && isSuccessor(latest, earlier);
+    });
+  }
+
+  #hold(record: IndexRecord, definition?: IndexDefinition): HeldIndex {
     const text = formatIndexRecord(record);
     const known = this.#held.get(text);
-    if (known !== undefined) return known.follower;
-    const follower = new IndexFollower(this.#context, {
+    if (known !== undefined) return known;
+    const held = new HeldIndex(this.#context, {
       record,
       definition: definition ?? parseRecordedDefinition(record.words),
       savedChangesMin: this.#options.savedChangesMin ?? SAVED_CHANGES_MIN,
-      checkMemory: () => this.#checkMemory(record),
+      onResized: (index) => this.#keepWithinMemory(index),
+      measureUsedShare: () => this.#memory.usedShare,
     });
-    if (this.#isClosed) void follower.close();
-    this.#held.set(text, { follower, droppedMs: undefined });
-    return follower;
+    if (this.#isClosed) void held.close();
+    this.#held.set(text, held);
+    this.#memory.add(held);
+    return held;
+  }
+
+  #databaseOf({ database }: Pick<IndexRecord, 'database'>): DatabaseIndexes {
+    const indexes = this.#databases.get(database) ?? new DatabaseIndexes(this.#context, database);
+    this.#databases.set(database, indexes);
+    return indexes;
+  }
+
+  #isReady(held: HeldIndex): boolean {
+    return this.#databaseOf(held.record).isReady(held);
+  }
+
+  #listDropped(): HeldIndex[] {
+    return [...this.#held.values()].filter(({ droppedMs }) => droppedMs !== undefined);
+  }
+
+  /** A node that holds an index also builds the index that FT.ALTER has made of it. */
+  #buildSuccessor({ definition, record: { database } }: HeldIndex): void {
+    this.build({ database, name: definition.name });
+  }
+
+  /** A dropped index is set aside. An altered index is followed until its successor is complete. */
+  #retireDropped(): void {
+    for (const dropped of this.#listDropped()) {
+      const successor = this.#findSuccessor(dropped);
+      if (successor === undefined) this.#databaseOf(dropped.record).setAside(dropped);
+      else if (this.#isReady(successor) || !this.#isReady(dropped)) this.#discard(dropped);
+    }
+  }
+
+  #findSuccessor(dropped: HeldIndex): HeldIndex | undefined {
+    const { definition, record } = dropped;
+    const latest = this.definitions.findKnown({ database: record.database, name: definition.name });
+    const held = latest && this.#held.get(formatIndexRecord(latest));
+    return held && isSuccessor(held, dropped) ? held : undefined;
+  }
+
+  #discard(held: HeldIndex): void {
+    if (this.#isClosed) return;
+    this.#held.delete(formatIndexRecord(held.record));
+    this.#databaseOf(held.record).remove(held);
+    this.#memory.remove(held);
+    void held.discard();
+  }
+
+  /** Lets the indexes that have overflowed be built at once, because memory can be freed. */
+  #endOverflowRests(): void {
+    for (const held of this.#held.values()) {
+      held.overflow &&= { ...held.overflow, atMs: Number.NEGATIVE_INFINITY };
+    }
+  }
+
+  /**
+   * Gives up indexes until the others fit: first the dropped indexes, then the largest index that
+   * is being built, and only then the index that has grown.
+   */
+  #keepWithinMemory(grown: HeldIndex): void {
+    const memory = this.#memory;
+    memory.update(grown);
+    if (memory.usedShare <= 1 || grown.documents.memoryBytes === grown.emptyBytes) return;
+    for (const held of this.#held.values()) memory.update(held);
+    // An altered index that still answers queries goes last.
+    const dropped = this.#listDropped();
+    dropped.sort((a, b) => Number(this.#isReady(a)) - Number(this.#isReady(b)));
+    for (const held of dropped) if (memory.usedShare > 1) this.#discard(held);
+    const building = [...this.#held.values()].filter((held) => !this.#isReady(held));
+    building.sort((a, b) => b.documents.memoryBytes - a.documents.memoryBytes);
+    for (const held of new Set([...building, grown])) {
+      if (memory.usedShare > 1 && held.documents.memoryBytes > held.emptyBytes) this.#giveUp(held);
+    }
+  }
+
+  #giveUp(held: HeldIndex): void {
+    const { clock, counters, log } = this.#context;
+    const error = this.#memory.describeOverflow(held);
+    if (held.overflow === undefined) {
+      log.warn('index-too-large', { why: error.message, fix: error.fix });
+    }
+    counters.overflows += 1;
+    held.overflow = { error, atMs: clock.monotonicMs() };
+    this.#databaseOf(held.record).remove(held);
+    held.clear();
   }
 
   async #runUpkeep(nowMs: number): Promise<void> {
     const { clock, log } = this.#context;
     try {
       if (!this.#hasListedFiles && !this.#isClosed) await this.#holdSavedIndexes();
-      this.#discardDropped(nowMs - LINGER_MS);
-      for (const { droppedMs, follower } of this.#held.values()) {
-        if (droppedMs === undefined) void follower.maintain();
+      for (const held of this.#held.values()) {
+        this.#memory.update(held);
+        if (held.droppedMs === undefined) this.#databaseOf(held.record).build(held);
+        else if (nowMs - held.droppedMs >= LINGER_MS && !this.#isReady(held)) this.#discard(held);
       }
-      this.#reportMemory();
+      this.#retireDropped();
+      for (const database of this.#databases.values()) void database.maintain();
       if (!this.#isClosed) await this.#updateConsumers(nowMs);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
@@ -216,15 +398,6 @@ export class SearchIndexes {
     this.#hasListedFiles = true;
   }
 
-  #discardDropped(beforeMs: number): void {
-    if (this.#isClosed) return;
-    for (const [text, { droppedMs, follower }] of this.#held) {
-      if (droppedMs === undefined || droppedMs > beforeMs) continue;
-      this.#held.delete(text);
-      void follower.discard();
-    }
-  }
-
   /** After a start, the consumers wait a while for the queries that will need them again. */
   async #updateConsumers(nowMs: number): Promise<void> {
     const { controller, feed, map } = this.#context;
@@ -232,61 +405,16 @@ export class SearchIndexes {
       for (const id of listAbandonedConsumers(map)) await feed.consumers.remove(id);
     }
     for (const [database, id] of findOwnConsumers(map)) {
-      const progress = this.#listFollowers()
-        .filter(({ hasOverflowed, record }) => record.database === database && !hasOverflowed)
-        .map((follower) => follower.progress);
+      const held = [...this.#held.values()].filter(({ record }) => record.database === database);
+      const progress = this.#databaseOf({ database }).listProgress(held);
+      const isNeeded = this.#listingCount > 0 || nowMs - this.#startedMs < LINGER_MS;
       if (progress.length > 0) await acknowledgeOldest(this.#context, id, progress);
-      else if (nowMs - this.#startedMs >= LINGER_MS) await feed.consumers.remove(id);
+      else if (!isNeeded) await feed.consumers.remove(id);
     }
   }
+}
 
-  get #memoryBytesMax(): number {
-    return this.#context.engine.memory.searchBytesMax;
-  }
-
-  /** Throws OUT_OF_MEMORY for the index that has grown. Dropped indexes are given up first. */
-  #checkMemory(grown: IndexRecord): void {
-    this.#reportMemory();
-    if (this.#findExcess() === undefined) return;
-    this.#discardDropped(Number.POSITIVE_INFINITY);
-    const excess = this.#findExcess();
-    if (excess === undefined) return;
-    const { map } = this.#context;
-    const name = printable(Buffer.from(nameOfIndex(grown), 'latin1'));
-    const why =
-      `the index ${name} does not fit into node ${map.nameOf(map.self)}, ` +
-      `whose indexes may take ${excess.limit}`;
-    const fix = `${excess.remedy}, index fewer keys or fields, or drop an index.`;
-    throw new KvorumError('OUT_OF_MEMORY', why, fix);
-  }
-
-  #findExcess(): { readonly limit: string; readonly remedy: string } | undefined {
-    const heapBytesMax = Math.min(HEAP_BYTES_MAX, this.#options.heapBytesMax ?? HEAP_BYTES_MAX);
-    if (this.#sumUp(({ memoryBytes }) => memoryBytes) > this.#memoryBytesMax) {
-      const limit = `${formatByteSize(this.#memoryBytesMax)}, a third of --memory`;
-      return { limit, remedy: 'Raise --memory' };
-    }
-    if (this.#sumUp(({ heapBytes }) => heapBytes) <= heapBytesMax) return undefined;
-    const limit = `${formatByteSize(heapBytesMax)} of the JavaScript heap`;
-    const mayGrow = heapBytesMax < HEAP_BYTES_MAX;
-    return {
-      limit,
-      remedy: mayGrow ? 'Raise --max-old-space-size in NODE_OPTIONS' : 'Delete keys',
-    };
-  }
-
-  #reportMemory(): void {
-    const bytes = this.#sumUp(({ memoryBytes }) => memoryBytes);
-    this.#context.engine.memory.setSearchUsage(bytes);
-  }
-
-  #sumUp(measure: (documents: IndexFollower['documents']) => number): number {
-    let sum = 0;
-    for (const { follower } of this.#held.values()) sum += measure(follower.documents);
-    return sum;
-  }
-
-  #listFollowers(): IndexFollower[] {
-    return Array.from(this.#held.values(), ({ follower }) => follower);
-  }
+function isSuccessor(later: HeldIndex, earlier: HeldIndex): boolean {
+  const isSameDatabase = later.record.database === earlier.record.database;
+  return isSameDatabase && extendsDefinition(later.definition, earlier.definition);
 }

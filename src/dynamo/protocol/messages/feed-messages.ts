@@ -17,7 +17,13 @@ import {
   VARINT,
 } from '../field-codec.ts';
 
-export type FeedRequest = ListChanges | ReadStates | StoreStates | ShareProgress | ListRemovals;
+export type FeedRequest =
+  | ListChanges
+  | ListPrefixes
+  | ReadStates
+  | StoreStates
+  | ShareProgress
+  | ListRemovals;
 export type FeedReply = ListedChanges | States | StoredStates | SharedProgress | ListedRemovals;
 
 export function isFeedRequest(request: { readonly kind: string }): request is FeedRequest {
@@ -41,16 +47,25 @@ export interface InKeyspace {
   readonly epoch: number;
 }
 
-/** Lists the keys that the receiver has written or removed since a state of its disk. */
-export interface ListChanges extends InKeyspace {
-  readonly kind: 'feed-list';
+/** Selects the keys that the receiver has written or removed since a state of its disk. */
+export interface ChangeRange extends InKeyspace {
   readonly consumer: number;
   /** Undefined for all keys. */
   readonly since: DiskState | undefined;
   readonly from: ScanPosition;
   readonly toSlot: Slot;
-  readonly prefix: Buffer;
+  readonly prefixes: readonly Buffer[];
   readonly count: number;
+}
+
+export interface ListChanges extends Omit<ChangeRange, 'prefixes'> {
+  readonly kind: 'feed-list';
+  readonly prefix: Buffer;
+}
+
+/** Needs FEED_PREFIXES_RELEASE. */
+export interface ListPrefixes extends ChangeRange {
+  readonly kind: 'feed-list-prefixes';
 }
 
 export interface ListedKeys {
@@ -161,13 +176,19 @@ const PROGRESS = list(
   record<ConsumerProgress>({ id: VARINT, currentMs: VARINT, releasedMs: VARINT }),
 );
 
-export const FEED_LIST = record<Body<ListChanges>>({
+const CHANGES = {
   ...IN_KEYSPACE,
   consumer: VARINT,
   since: optional(DISK_STATE),
   from: SCAN_POSITION,
   toSlot: SLOT,
-  prefix: BYTES,
+};
+
+export const FEED_LIST = record<Body<ListChanges>>({ ...CHANGES, prefix: BYTES, count: VARINT });
+
+export const FEED_LIST_PREFIXES = record<Body<ListPrefixes>>({
+  ...CHANGES,
+  prefixes: list(BYTES),
   count: VARINT,
 });
 

@@ -54,6 +54,7 @@ import {
 import { ACCEPTED, BALLOT } from './consensus-messages.ts';
 import {
   FEED_LIST,
+  FEED_LIST_PREFIXES,
   FEED_LIST_REMOVALS,
   FEED_LISTED,
   FEED_READ,
@@ -379,6 +380,7 @@ const REQUESTS: Formats<Request> = {
   'feed-store': [112, FEED_STORE],
   'feed-share': [113, FEED_SHARE],
   'feed-list-removals': [114, FEED_LIST_REMOVALS],
+  'feed-list-prefixes': [115, FEED_LIST_PREFIXES],
   'transfer-survey': [130, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
   'transfer-plan': [131, record({ range: TRANSFER_RANGE, sequence: VARINT })],
   'transfer-write': [

@@ -2,6 +2,8 @@
 // documents of the requested page, if the results show any part of them.
 
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
+import { listRequestFields } from '../../../../cluster/node/search/used-fields.ts';
+import type { IndexDefinition } from '../../../../parts/search/definition.ts';
 import { parseSearchRequest } from '../../../../parts/search/search-request.ts';
 import type { Reply } from '../../../../redis/commands/replies/reply.ts';
 import { findReadableKeys, recheckQuery } from '../../../../redis/commands/search/index-rights.ts';
@@ -14,10 +16,11 @@ export function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply
 }
 
 async function findResults(call: ClientCall, query: RunningQuery): Promise<Reply> {
-  const opened = await query.open((definition) => {
+  const prepare = (definition: IndexDefinition) => {
     findReadableKeys(call, definition);
     return parseSearchRequest(definition, call.args.slice(2));
-  });
+  };
+  const opened = await query.open(prepare, listRequestFields);
   const { index, prepared: request } = opened;
   const mayRead = findReadableKeys(call, index.definition);
   const options = { nowMs: call.store.wallMs(), mayRead, memory: query };

@@ -4,7 +4,11 @@
 
 import { KvorumError } from '../../../../base/errors.ts';
 import type { Timer } from '../../../../base/host/host.ts';
-import type { OpenedIndex, SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
+import type {
+  OpenedIndex,
+  OpenOptions,
+  SearchIndexes,
+} from '../../../../cluster/node/search/search-indexes.ts';
 import { commandLimits } from '../../../../parts/datatypes/command-memory.ts';
 import type { Steps } from '../../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../../parts/search/definition.ts';
@@ -80,16 +84,26 @@ export class RunningQuery implements MemoryMeter {
     }
   }
 
-  /** Opens the index that the command names. See SearchIndexes.open() for `prepare`. */
+  /** Opens the index that the command names. See SearchIndexes.open() for the parameters. */
   async open<Request extends TimedRequest>(
     prepare: (definition: IndexDefinition) => Request,
+    listFields?: OpenOptions<Request>['listFields'],
   ): Promise<OpenedIndex<Request>> {
+    const { args, server } = this.#call;
     const name = indexNameOf(this.#call);
-    const opened = await this.#search.open(name, (definition) => {
+    let isParsed = false;
+    const parse = (definition: IndexDefinition) => {
       const request = prepare(definition);
+      isParsed = true;
       if (request.timeoutMs) this.limitTime(request.timeoutMs);
       return request;
-    });
+    };
+    const checkActive = () => {
+      this.checkActive();
+      const waitedMs = server.clock.monotonicMs() - this.#arrivalMs;
+      if (!isParsed && waitedMs > guessTimeoutMs(args)) throw TIMED_OUT;
+    };
+    const opened = await this.#search.open(name, parse, { checkActive, listFields });
     if (opened === undefined) throw new SearchError(`${name.name}: no such index`);
     this.limitTime(opened.prepared.timeoutMs);
     this.checkActive();
@@ -173,4 +187,12 @@ export class RunningQuery implements MemoryMeter {
     if (!this.#result.hasRoom) await this.#result.waitForRoom();
     this.checkActive();
   }
+}
+
+/** Limits the wait for a definition, without which the options cannot be parsed. */
+function guessTimeoutMs(args: readonly Buffer[]): number {
+  const isOption = (word: Buffer) => word.length === 7 && /^timeout$/i.test(word.toString());
+  const options = args.slice(3);
+  const at = options.findLastIndex(isOption);
+  return (at >= 0 && Number(options[at + 1]?.toString())) || Number.POSITIVE_INFINITY;
 }

@@ -1,0 +1,234 @@
+// One index that this node holds: its documents, its file, and whether it has overflowed. A
+// follower keeps the documents current (index-follower.ts).
+
+import { KvorumError, messageOf } from '../../../base/errors.ts';
+import type { IndexDefinition } from '../../../parts/search/definition.ts';
+import type { Source } from '../../../parts/search/source.ts';
+import type { IndexRecord } from '../../topology/index-records.ts';
+import type { Cursor } from '../feed/cursor.ts';
+import { readDocuments } from './document-reads.ts';
+import { isDocument, type KeyContent } from './documents.ts';
+import { IndexFile } from './index-file.ts';
+import { IndexRoutes } from './index-routes.ts';
+import { IndexedDocuments } from './indexed-documents.ts';
+import type { SearchContext } from './search-context.ts';
+
+/** The file is written again when this share of the documents has changed. */
+const UNSAVED_SHARE_MAX = 1 / 4;
+/** Under many writes, the next save waits for this multiple of the time that a save has taken. */
+const SAVE_REST_FACTOR = 20;
+/** All nodes retain the removals since the saved cursor, so it must not become older than this. */
+const SAVE_INTERVAL_MS = 10 * 60_000;
+
+export const CLOSED = new KvorumError('CLOSED', 'the index was closed on this node', 'Try again.');
+const SAVE_TOO_COSTLY = new KvorumError(
+  'OUT_OF_MEMORY',
+  'the replaced documents that a save keeps would fill the memory for indexes',
+  'The index is saved later.',
+);
+
+export interface HeldIndexOptions {
+  readonly record: IndexRecord;
+  readonly definition: IndexDefinition;
+  /** Fewer changes are read again so quickly that they are not worth a file. */
+  readonly savedChangesMin: number;
+  /** Called when the index has changed its size. It may give up this index or another index. */
+  readonly onResized: (index: HeldIndex) => void;
+  /** Returns the share of their memory that the indexes of the node use. */
+  readonly measureUsedShare: () => number;
+}
+
+export interface Overflow {
+  readonly error: KvorumError;
+  /** The monotonic time at which the index was given up. */
+  readonly atMs: number;
+}
+
+export class HeldIndex {
+  readonly record: IndexRecord;
+  readonly definition: IndexDefinition;
+  /** The memory that the index takes without any document. */
+  readonly emptyBytes: number;
+  /** The monotonic time at which this node has noticed that the index is dropped or altered. */
+  droppedMs: number | undefined;
+  /** Defined from an overflow until the index is complete again. */
+  overflow: Overflow | undefined;
+  /** The time that the latest build has taken, whether or not it has succeeded. */
+  buildMs = 0;
+  readonly #context: SearchContext;
+  readonly #options: HeldIndexOptions;
+  readonly #routes: IndexRoutes<HeldIndex>;
+  readonly #file: IndexFile;
+  #documents: IndexedDocuments;
+  #saved: { readonly cursor: Cursor; readonly atMs: number } | undefined;
+  #nextSaveMs = 0;
+  #unsavedCount = 0;
+  #hasTriedFile = false;
+  #isClosed = false;
+
+  constructor(context: SearchContext, options: HeldIndexOptions) {
+    this.record = options.record;
+    this.definition = options.definition;
+    this.#context = context;
+    this.#options = options;
+    this.#routes = new IndexRoutes(context.map, this.record.database, [this]);
+    this.#file = new IndexFile(context, this.record);
+    this.#documents = new IndexedDocuments(this.definition);
+    this.emptyBytes = this.#documents.memoryBytes;
+  }
+
+  get documents(): IndexedDocuments {
+    return this.#documents;
+  }
+
+  /** The cursor to which the index returns after a restart. */
+  get savedCursor(): Cursor | undefined {
+    return this.#saved?.cursor;
+  }
+
+  readonly checkOpen = (): void => {
+    if (this.#isClosed) throw CLOSED;
+  };
+
+  /** Reads the current documents of some keys. Rejects with the errors of the feed. */
+  readonly readDocuments = (
+    keys: readonly string[],
+    visit: (key: string, source?: Source) => Promise<void>,
+  ): Promise<void> => {
+    return readDocuments(this.#context, {
+      routes: this.#routes,
+      keys,
+      checkActive: this.#context.checkOpen,
+      visit: (key, content) => {
+        const isLive = isDocument(content) && content.expiresAtMs > this.#context.view.wallMs();
+        return visit(key, isLive ? content.source : undefined);
+      },
+    });
+  };
+
+  /** Replaces or removes a document. Only one call may run at a time. */
+  async apply(key: string, content: KeyContent): Promise<void> {
+    const { counters, steps } = this.#context;
+    const documents = this.#documents;
+    const own = content?.type === this.definition.keyType ? content : undefined;
+    try {
+      // The terms of one document can take twenty times its size.
+      if (!(await steps.run(documents.apply(key, own), () => this.#checkKept(documents)))) return;
+    } catch (error) {
+      if (error === CLOSED) return;
+      throw error;
+    }
+    counters.changes += 1;
+    this.#unsavedCount += 1;
+    this.#options.onResized(this);
+  }
+
+  /** Frees the expired documents, if that is due. It must not run beside apply(). */
+  async removeExpired(): Promise<void> {
+    const { steps, view } = this.#context;
+    await steps.run(this.#documents.removeExpired(view.erasableMs()));
+    this.#options.onResized(this);
+  }
+
+  /** Running queries keep the earlier documents, which are complete. */
+  clear(): void {
+    this.#documents = new IndexedDocuments(this.definition);
+    this.#unsavedCount = 0;
+    if (this.#saved !== undefined) void this.#removeFile();
+    this.#options.onResized(this);
+  }
+
+  /** Fills the index from its file, the first time only. Returns the cursor of the file. */
+  async load(): Promise<Cursor | undefined> {
+    const { clock, counters, log } = this.#context;
+    if (this.#hasTriedFile) return undefined;
+    this.#hasTriedFile = true;
+    const documents = this.#documents;
+    try {
+      const cursor = await this.#file.load(documents, () => this.#checkKept(documents));
+      if (cursor === undefined) return undefined;
+      this.#checkKept(documents);
+      this.#saved = { cursor, atMs: clock.monotonicMs() };
+      // The file may end with a torn cursor, behind which no other cursor could be read.
+      this.#unsavedCount = 1;
+      counters.loads += 1;
+      return cursor;
+    } catch (error) {
+      if (!(error instanceof KvorumError) || this.#isClosed) throw error;
+      const why = (this.overflow?.error ?? error).message;
+      log.info('saved index not used', { index: this.definition.name, why });
+      this.clear();
+      await this.#removeFile();
+      return undefined;
+    }
+  }
+
+  /** The documents must be at least as new as the cursor. Rejects with the errors of the disk. */
+  async saveIfDue(cursor: Cursor): Promise<void> {
+    const { clock, counters } = this.#context;
+    const documents = this.#documents;
+    if (!this.#isSaveDue()) return;
+    const isUnchanged = this.#unsavedCount === 0 && this.#saved !== undefined;
+    const saved = { cursor, atMs: clock.monotonicMs() };
+    this.#saved ??= saved;
+    this.#unsavedCount = 0;
+    try {
+      if (isUnchanged) await this.#file.appendCursor(cursor);
+      else await this.#file.save(documents, cursor, this.#watchSave(documents));
+    } catch (error) {
+      if (!this.#isClosed) await this.#removeFile();
+      this.#unsavedCount = this.#documents.index.size;
+      throw error;
+    } finally {
+      this.#nextSaveMs = saved.atMs + SAVE_REST_FACTOR * (clock.monotonicMs() - saved.atMs);
+    }
+    if (documents === this.#documents) this.#saved = saved;
+    if (!isUnchanged) counters.saves += 1;
+  }
+
+  /** Stops all work, and resolves when the file is closed. Never rejects. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    return this.#file.drained;
+  }
+
+  /** Like close(), and also removes the file. */
+  async discard(): Promise<void> {
+    this.#isClosed = true;
+    await this.#removeFile();
+  }
+
+  /** Throws CLOSED if the documents have been given up, as for their size. */
+  #checkKept(documents: IndexedDocuments): void {
+    this.#options.onResized(this);
+    if (this.#isClosed || documents !== this.#documents) throw CLOSED;
+  }
+
+  /** A save keeps the documents that writes replace meanwhile. They may take half of the room. */
+  #watchSave(documents: IndexedDocuments): () => void {
+    const { measureUsedShare } = this.#options;
+    const shareMax = (1 + measureUsedShare()) / 2;
+    return () => {
+      if (this.#isClosed || documents !== this.#documents) throw CLOSED;
+      if (measureUsedShare() > shareMax) throw SAVE_TOO_COSTLY;
+    };
+  }
+
+  #isSaveDue(): boolean {
+    const { savedChangesMin } = this.#options;
+    const { size } = this.#documents.index;
+    const nowMs = this.#context.clock.monotonicMs();
+    if (this.#saved !== undefined && nowMs - this.#saved.atMs >= SAVE_INTERVAL_MS) return true;
+    if (nowMs < this.#nextSaveMs) return false;
+    if (this.#saved === undefined) return size >= savedChangesMin;
+    return this.#unsavedCount >= Math.max(savedChangesMin, UNSAVED_SHARE_MAX * size);
+  }
+
+  /** A file that stays is harmless, because the feed refuses a cursor that it cannot continue. */
+  async #removeFile(): Promise<void> {
+    this.#saved = undefined;
+    await this.#file.remove().catch((error) => {
+      this.#context.log.debug('saved index not removed', { why: messageOf(error) });
+    });
+  }
+}
