@@ -29,6 +29,7 @@ import { isGatheredForClients } from '../topology/partition-decision.ts';
 import { findChoice } from '../topology/partitions.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import { type Addresses, type ClusterMember, isPresent, numberOf } from '../topology/topology.ts';
+import { keepsStructure } from '../topology/topology-codec.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 import { ClusterTime } from './time/cluster-time.ts';
 
@@ -54,6 +55,7 @@ export class ClusterMap implements ClusterView {
   /** Whether the server of this node publishes keyspace events. */
   ranksWrites = false;
   topology: PlacedTopology;
+  structureEpoch: number;
   readonly self: MemberIndex;
   readonly clusterTag: number;
   readonly selfNumber: number;
@@ -91,6 +93,7 @@ export class ClusterMap implements ClusterView {
     this.clock = clock;
     this.startMs = clock.monotonicMs();
     this.topology = topology;
+    this.structureEpoch = topology.epoch;
     this.clusterTag = clusterTagOf(topology.clusterId);
     this.members = topology.members;
     this.self = this.members.findIndex((member) => member.id === self);
@@ -137,6 +140,7 @@ export class ClusterMap implements ClusterView {
     this.isSettled = false;
     this.gossip.isAwaited = true;
     const known = this.members.length;
+    if (!keepsStructure(this.topology, topology)) this.structureEpoch = topology.epoch;
     this.topology = topology;
     this.members = topology.members;
     this.#rebuildIndexes();

@@ -59,6 +59,18 @@ const COPYSET_FORMAT = 2;
 const RELEASE_FORMAT = '3: the cluster is upgraded, so start this node with release 0.4.0 or later';
 const FORMATS: readonly unknown[] = [SCATTERED_FORMAT, COPYSET_FORMAT, RELEASE_FORMAT];
 
+/** Whether `next` follows `before`, and changes only users, libraries or search indexes. */
+export function keepsStructure(before: AgreedTopology, next: AgreedTopology): boolean {
+  if (next.epoch !== before.epoch + 1) return false;
+  const { epoch, indexes, libraries, users } = before;
+  const isRenewal =
+    JSON.stringify([indexes, libraries, users]) ===
+    JSON.stringify([next.indexes, next.libraries, next.users]);
+  if (isRenewal) return false;
+  const undone = { ...next, epoch, indexes, libraries, users };
+  return encodeTopology(undone).equals(encodeTopology(before));
+}
+
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
   const { closing, definitions, libraries, partitions, users } = topology;

@@ -11,6 +11,11 @@ export interface ClusterView {
   readonly self: MemberIndex;
   readonly epoch: number;
   /**
+   * The latest epoch that has changed more than users, function libraries or search indexes.
+   * Clients may change these often, which must not interrupt the work on slots.
+   */
+  readonly structureEpoch: number;
+  /**
    * Whether all nodes with slots route by this epoch and have finished their requests from earlier
    * epochs.
    */

@@ -195,7 +195,7 @@ export class Side {
 
 function viewOf(self: MemberIndex, clock: Clock): ClusterView {
   return {
-    ...{ self, epoch: 1, memberCount: 2, otherSide: () => undefined },
+    ...{ self, epoch: 1, structureEpoch: 1, memberCount: 2, otherSide: () => undefined },
     ...{
       isFilling: () => false,
       movesAsOne: () => false,

@@ -248,7 +248,7 @@ export class AntiEntropy implements Progress {
 
   async #compareWith(member: MemberIndex, takeTurn?: TakeTurn): Promise<void> {
     const { clock, hints, view } = this.#context;
-    const { epoch } = view;
+    const epoch = view.structureEpoch;
     const startedMs = clock.wallMs();
     const shared = this.#keyspacesFor(member);
     if (shared.length === 0) {
@@ -262,7 +262,8 @@ export class AntiEntropy implements Progress {
     const limit = this.#comparison.handOver.needsMember(member) ? KEYSPACE_CONCURRENCY : 1;
     await fanOut(shared, limit, async (keyspace) => {
       // Slots that this node has gained meanwhile are fetched as tables first.
-      if (!view.isAlive(member) || view.epoch !== epoch || this.#awaitsLoad(keyspace, member)) {
+      const isOutdated = view.structureEpoch !== epoch;
+      if (!view.isAlive(member) || isOutdated || this.#awaitsLoad(keyspace, member)) {
         isComplete = false;
         return;
       }

@@ -224,7 +224,7 @@ export class Comparison {
   async run(compared: ComparisonScope): Promise<RecordedResult | undefined> {
     const { clock, rebuild, syncPoints, view } = this.#context;
     const { member, keyspace, fromSlot, toSlot } = compared;
-    const { epoch } = view;
+    const epoch = view.structureEpoch;
     const watermarks = await this.handOver.begin(compared);
     const startedMs = clock.wallMs();
     const fromMs = clock.monotonicMs();
@@ -232,7 +232,7 @@ export class Comparison {
     const result = await this.#compare(compared);
     // Discard the result if the topology changed, because the topology determines which slots were
     // compared.
-    if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
+    if (result === undefined || this.#isClosed || view.structureEpoch !== epoch) return undefined;
     // A later repair must list the unequal keys again, so their slots keep the earlier sync point.
     const differing = SlotSet.of([...result.outOfSync, ...result.unequal]);
     const shared = this.sharing.with(member, keyspace).slots.within(compared);

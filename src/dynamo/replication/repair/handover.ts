@@ -272,7 +272,7 @@ export class Handover {
     const unfinished = SlotSet.of(lacking).union(SlotSet.of(rebuilding));
     const inSync = due.within({ fromSlot, toSlot }).without(unfinished);
     const { engine, replica, view, watermarks: own } = this.#context;
-    const { epoch } = view;
+    const epoch = view.structureEpoch;
     const higher = watermarks.filter(({ slot, watermark }) => {
       const known = own.slotWatermarkOf({ keyspace: keyspace.number, slot }) ?? EMPTY_VECTOR;
       return inSync.has(slot) && !descends(known, watermark);
@@ -286,7 +286,7 @@ export class Handover {
     await Promise.all([...raising, engine.whenDurable(engine.lastSequence())]);
     // Meanwhile the migration plan may have been cancelled and the slots scheduled for handover
     // again.
-    if (view.epoch !== epoch) return;
+    if (view.structureEpoch !== epoch) return;
     const left = this.#slotsPendingFrom(member, keyspace.number) as SlotSet;
     this.#expected.get(keyspace.number)?.owed.set(member, left.without(inSync));
   }

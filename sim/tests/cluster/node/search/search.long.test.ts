@@ -9,7 +9,7 @@ import { parseIndexFileName } from '../../../../../src/cluster/node/search/index
 import { seedsFrom } from '../../../../../test/support/inputs/test-repeats.ts';
 import { RedisCluster } from '../../../../cluster/redis-cluster.ts';
 import { runSearch } from '../../../../runs/search-run.ts';
-import { beginSearch, UPKEEP_MS } from '../../../../scenarios/test-search-scenario.ts';
+import { beginSearch, CREATE, UPKEEP_MS } from '../../../../scenarios/test-search-scenario.ts';
 import { SearchWorkload } from '../../../../workloads/search-workload.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
@@ -157,4 +157,26 @@ test('a hash that outgrows the limit leaves the index, and counts as a failure',
   match(info, /"hash_indexing_failures",[1-9].*the hash has more than.*"doc:1"/);
   equal(await scenario.send('n1', 'HDEL', 'doc:1', 0), 1);
   deepEqual(await find('n2'), ['doc:1', 'doc:2']);
+});
+
+test('a node joins while the indexes change several times a second', async () => {
+  const { scenario, cluster, world, nodeOf, fill, find } = await beginSearch(3, {
+    moveBytesPerSecond: 20_000,
+  });
+  await fill(400);
+  await find('n2');
+  const joining = cluster.join('n4');
+  const hasJoined = () => {
+    const { placement, slotHolders } = nodeOf('n1').topology;
+    return slotHolders.length === 4 && placement.moving === undefined;
+  };
+  for (const endMs = world.nowMs + 20_000; !hasJoined(); ) {
+    ok(world.nowMs < endMs, 'the join has not ended');
+    for (const command of [CREATE.with(1, 'second'), ['FT.DROPINDEX', 'second']]) {
+      equal(await scenario.send('n1', ...command), 'OK');
+      await world.runFor(300);
+    }
+  }
+  ok(await world.settle(joining));
+  equal((await find('n4')).length, 402);
 });

@@ -140,7 +140,7 @@ export class Controller {
   #diskId: number | undefined;
   /** Monotonic time of the next check for an accepted but undecided vote of this node. */
   #voteDueMs: number;
-  /** The current epoch, and the monotonic time at which this node learned of it. */
+  /** The current structure epoch, and the monotonic time at which this node learned of it. */
   #followed = { epoch: 0, sinceMs: 0 };
 
   constructor(dependencies: ControllerDependencies) {
@@ -175,9 +175,12 @@ export class Controller {
    * Schedules a poll if there is work. Call it at startup and whenever the topology has changed.
    */
   follow(): void {
-    this.#timer?.cancel();
     const { clock, map } = this.#dependencies;
-    const { epoch, topology } = map;
+    const { structureEpoch: epoch, topology } = map;
+    // Frequent changes of indexes or users would postpone the poll for ever.
+    if (epoch === this.#followed.epoch && this.#timer !== undefined) return;
+    this.#timer?.cancel();
+    this.#timer = undefined;
     if (epoch !== this.#followed.epoch) this.#followed = { epoch, sinceMs: clock.monotonicMs() };
     const hasChoices = findConfiguredChoices(topology, 0).length > 0;
     // A leaving member that is down may return at any time.
@@ -295,6 +298,7 @@ export class Controller {
   }
 
   async #run(): Promise<void> {
+    this.#timer = undefined;
     const { log, map } = this.#dependencies;
     const { epoch } = map;
     try {
