@@ -16,6 +16,19 @@
 // This is the only import of a `node:` module in the core. The function is pure.
 
 import { crc32 as zlibCrc32 } from 'node:zlib';
+import {
+  I32_ADD,
+  I32_NE,
+  type Instruction,
+  i32Const,
+  localGet,
+  localTee,
+  repeatWhile,
+  startModule,
+  V128_XOR,
+  v128Load,
+  v128Store,
+} from './webassembly/assembler.ts';
 
 /** Below this length, folding costs more than it saves. */
 const FOLDED_MESSAGE_BYTES_MIN = 1536;
@@ -49,15 +62,12 @@ const FOLDED = END - FOLDED_BYTES;
 
 /** Returns undefined if this process cannot run the loop, as with --jitless or `ulimit -v`. */
 export function createFoldingCrc(): Crc | undefined {
-  let exports: FoldingExports;
-  try {
-    exports = new WebAssembly.Instance(new WebAssembly.Module(assembleModule())).exports;
-  } catch {
-    return undefined;
-  }
-  const { fold } = exports;
-  const memory = new Uint8Array(exports.memory.buffer);
-  const words = new DataView(exports.memory.buffer);
+  const body = [assembleFold()];
+  const module = startModule({ memoryBytes: END, parameterCount: 3, locals: [], body });
+  if (module === undefined) return undefined;
+  const fold = module.run;
+  const memory = new Uint8Array(module.memory);
+  const words = new DataView(module.memory);
   const folded = memory.subarray(FOLDED, END);
   return (bytes, seed) => {
     const start = END - bytes.length;
@@ -73,72 +83,28 @@ export function createFoldingCrc(): Crc | undefined {
   };
 }
 
-interface FoldingExports {
-  readonly memory: { readonly buffer: ArrayBuffer };
-  /** XORs the bytes at all DISTANCES before a vector into it, for each vector until `stop`. */
-  readonly fold: (at: number, stop: number, step: number) => void;
-}
-
-/** The types of Node.js lack this global. */
-declare const WebAssembly: {
-  readonly Module: new (bytes: Uint8Array) => object;
-  readonly Instance: new (module: object) => { readonly exports: FoldingExports };
-};
-
-// The instructions that fold() needs, in the binary format of WebAssembly.
-const LOOP = [0x03, 0x40];
-const END_OF_BLOCK = [0x0b];
-const REPEAT_IF = [0x0d, 0];
-const I32_NE = [0x47];
-const I32_ADD = [0x6a];
-const V128_XOR = [0xfd, 0x51];
-/** The operands of these two are the alignment and an offset. */
-const V128_LOAD = [0xfd, 0x00, 0, 0];
-const V128_STORE = [0xfd, 0x0b, 0, 0];
-const localGet = (local: number) => [0x20, local];
-const localTee = (local: number) => [0x22, local];
-/** Encodes a number between -2^13 and 2^13. */
-const i32Const = (value: number) => [0x41, (value & 0x7f) | 0x80, (value >> 7) & 0x7f];
-
-function assembleFold(): number[] {
+/** XORs the bytes at all DISTANCES before a vector into it, for each vector until `stop`. */
+function assembleFold(): Instruction {
   const at = 0;
   const stop = 1;
   const step = 2;
-  return [
-    LOOP,
+  return repeatWhile([
     localGet(at),
     localGet(at),
-    V128_LOAD,
+    v128Load(0),
     ...DISTANCES.flatMap((distance) => [
       localGet(at),
       i32Const(-distance),
       I32_ADD,
-      V128_LOAD,
+      v128Load(0),
       V128_XOR,
     ]),
-    V128_STORE,
+    v128Store(0),
     localGet(at),
     localGet(step),
     I32_ADD,
     localTee(at),
     localGet(stop),
     I32_NE,
-    REPEAT_IF,
-    END_OF_BLOCK,
-  ].flat();
-}
-
-function assembleModule(): Uint8Array {
-  const i32 = 0x7f;
-  const sized = (bytes: readonly number[]) => [bytes.length, ...bytes];
-  const name = (text: string) => sized([...Buffer.from(text)]);
-  const sections = [
-    [...Buffer.from('\0asm'), 1, 0, 0, 0],
-    [1, ...sized([1, 0x60, ...sized([i32, i32, i32]), 0])], // One type, without results.
-    [3, ...sized([1, 0])], // One function of that type.
-    [5, ...sized([1, 1, 1, 1])], // One memory of exactly 64 KiB.
-    [7, ...sized([2, ...name('fold'), 0, 0, ...name('memory'), 2, 0])], // Both are exported.
-    [10, ...sized([1, ...sized([0, ...assembleFold(), ...END_OF_BLOCK])])], // No further locals.
-  ];
-  return Uint8Array.from(sections.flat());
+  ]);
 }
