@@ -44,6 +44,7 @@ export class ClauseBinder implements MatchContext {
   readonly scorer: Scorer;
   readonly watches: TermWatches;
   readonly #stemmedFields = new Map<FieldSet, FieldSet>();
+  readonly #matchers = new Map<Clause, Matcher>();
   readonly #mayRead: KeyFilter | undefined;
   #expansionCount = 0;
 
@@ -61,6 +62,17 @@ export class ClauseBinder implements MatchContext {
   }
 
   *bind(clause: Clause): Steps<Matcher> {
+    const matcher = yield* this.#createMatcher(clause);
+    this.#matchers.set(clause, matcher);
+    return matcher;
+  }
+
+  /** The clause must have been bound. */
+  getMatcher(clause: Clause): Matcher {
+    return this.#matchers.get(clause) as Matcher;
+  }
+
+  *#createMatcher(clause: Clause): Steps<Matcher> {
     const { store, meter } = this;
     switch (clause.kind) {
       case 'all':

@@ -3,8 +3,8 @@
 //   Dictionary: value ──► Term ──► postings: the documents that have the term
 //   Document.termIds:     [end of field 0, end of field 1, …, ids of field 0 …, ids of field 1 …]
 //
-// Postings only propose candidates. Whether a document matches is decided from its own term ids,
-// which are in the order of its text, so postings need neither positions nor frequencies.
+// Postings tell exactly which documents have a term. Phrases and scores use the term ids of each
+// document, which are in the order of its text, so postings need neither positions nor frequencies.
 //
 // Queries pause, and writes continue meanwhile. So documents are immutable and have versions: a
 // write adds a document and retires its predecessor, and a snapshot sees the documents of one
@@ -18,6 +18,8 @@ import type { IndexDefinition } from './definition.ts';
 import { Dictionary } from './dictionary.ts';
 import { FOOTPRINTS, measureDocument, measureValue } from './footprints.ts';
 import type { Field } from './schema-field.ts';
+import type { DocumentBitmap } from './selection/document-bitmap.ts';
+import { DocumentTable, NO_NUMBER } from './selection/document-table.ts';
 import type { Vector } from './vectors.ts';
 import { detach, findStem } from './words.ts';
 
@@ -41,8 +43,9 @@ export interface Document {
   /** It changes if a write leaves all indexed values as they are. */
   digest: number;
   readonly expiresAtMs: number;
-  /** The document is part of the versions from `addedAt` up to, but not including, `retiredAt`. */
-  addedAt: number;
+  /** Its place in bitmaps and in the codes of vectors, from its last step until it is reclaimed. */
+  number: number;
+  /** The first version without this document. */
   retiredAt: number;
   /** The number of postings that refer to it. */
   references: number;
@@ -89,6 +92,7 @@ export class DocumentStore {
   readonly stems = new Map<string, Stem>();
   /** Its values are the ordinals of fields with INDEXMISSING that documents lack. */
   readonly missingFields = new Dictionary<Term>();
+  readonly table: DocumentTable<Document>;
   readonly #dictionaries: readonly Dictionary<Term>[];
   readonly #current = new Map<string, Document>();
   readonly #terms: (Term | undefined)[] = [undefined];
@@ -108,6 +112,7 @@ export class DocumentStore {
 
   constructor(definition: IndexDefinition) {
     this.definition = definition;
+    this.table = new DocumentTable(definition.fields, this);
     this.#dictionaries = definition.fields.map((field) =>
       field.kind === 'TEXT' ? this.words : new Dictionary(),
     );
@@ -132,13 +137,14 @@ export class DocumentStore {
   }
 
   get vectorBytes(): number {
-    return this.#vectorBytes;
+    return this.#vectorBytes + this.table.codeBytes;
   }
 
   get memoryBytes(): number {
     const idBytes = (this.#terms.length + this.#freeIds.length) * FOOTPRINTS.growingSlot;
     const postingBytes = this.#postingCount * FOOTPRINTS.growingSlot;
-    return this.#objectBytes + idBytes + postingBytes + this.#vectorBytes;
+    const tableBytes = this.table.memoryBytes;
+    return this.#objectBytes + idBytes + postingBytes + tableBytes + this.#vectorBytes;
   }
 
   getDictionary(field: Field): Dictionary<Term> {
@@ -160,6 +166,11 @@ export class DocumentStore {
     const ids = document.termIds.slice(start, document.termIds[ordinal]);
     if (this.#terms[ids[0] ?? GAP_ID]?.dictionary === this.missingFields) return undefined;
     return ids.map((id) => (id === GAP_ID ? null : this.getTerm(id).value));
+  }
+
+  /** A missing field with INDEXMISSING has one token. */
+  countTokens(document: Document, ordinal: number): number {
+    return (document.termIds[ordinal] as number) - this.findFieldStart(document, ordinal);
   }
 
   getSortValue(document: Document, ordinal: number): Value | undefined {
@@ -192,7 +203,9 @@ export class DocumentStore {
 
   /** Keeps the documents of the current version until `close()` is called. */
   openSnapshot(): Snapshot {
-    const snapshot = new Snapshot(this.#version, () => this.#snapshots.delete(snapshot));
+    const snapshot: Snapshot = new Snapshot(this.#version, this.table.readCurrent(), () => {
+      if (this.#snapshots.delete(snapshot)) this.table.release(snapshot.documents);
+    });
     this.#snapshots.add(snapshot);
     return snapshot;
   }
@@ -210,7 +223,7 @@ export class DocumentStore {
       score: analysis.score,
       digest: analysis.digest,
       expiresAtMs,
-      addedAt: NEVER,
+      number: NO_NUMBER,
       retiredAt: NEVER,
       references: 0,
     };
@@ -244,7 +257,7 @@ export class DocumentStore {
     this.#objectBytes += FOOTPRINTS.document;
     this.#account(document, 1);
     this.retire(key);
-    document.addedAt = ++this.#version;
+    document.number = this.table.add(document);
     this.#current.set(document.key, document);
     if (expiresAtMs !== NEVER) this.#expiringCount += 1;
   }
@@ -254,6 +267,7 @@ export class DocumentStore {
     const document = this.#current.get(key);
     if (document === undefined) return;
     this.#current.delete(key);
+    this.table.retire(document.number);
     document.retiredAt = ++this.#version;
     if (document.expiresAtMs !== NEVER) this.#expiringCount -= 1;
     this.#retired.add(document);
@@ -327,6 +341,8 @@ export class DocumentStore {
     const ids = new Set(document.termIds.slice(this.#dictionaries.length));
     ids.delete(GAP_ID);
     this.#account(document, -1);
+    this.table.free(document.number);
+    document.number = NO_NUMBER;
     document.key = '';
     document.termIds = NOTHING;
     document.vectors = NOTHING;
@@ -380,14 +396,16 @@ export class DocumentStore {
 
 export class Snapshot {
   readonly version: number;
+  readonly documents: DocumentBitmap;
   readonly close: () => void;
 
-  constructor(version: number, close: () => void) {
+  constructor(version: number, documents: DocumentBitmap, close: () => void) {
     this.version = version;
+    this.documents = documents;
     this.close = close;
   }
 
   contains(document: Document): boolean {
-    return document.addedAt <= this.version && this.version < document.retiredAt;
+    return this.documents.has(document.number);
   }
 }

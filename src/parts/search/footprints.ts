@@ -15,10 +15,15 @@ const VECTOR_BYTES = 256;
 
 export const FOOTPRINTS = {
   /** The object and its boxed numbers, which remain as a shell when the document is reclaimed. */
-  document: 192,
+  document: 176,
   /** The object, its array of documents, and its places in a dictionary. */
   term: 72 + ARRAY_BYTES + MAP_ENTRY_BYTES + 12,
   stem: 48 + ARRAY_BYTES + 17 * SLOT_BYTES + MAP_ENTRY_BYTES,
+  column: 48 + ARRAY_BYTES + 16 * SLOT_BYTES + MAP_ENTRY_BYTES,
+  /** The object, its collections, and the typed array of its center. */
+  vectorCodes: 512 + VECTOR_BYTES,
+  /** The object, its typed array, and its place in a map. */
+  codeBlock: 56 + VECTOR_BYTES + MAP_ENTRY_BYTES,
   /** An element of an array that grows by half when it is full. */
   growingSlot: 10,
   /** Such an array also grows by 16 elements. */

@@ -1,14 +1,21 @@
-// Runs the filter of a query on a snapshot of an index, and defines the order of its hits.
+// Turns the matches of a query (selection/) into hits, and defines their order. A page builds hits
+// only for its best matches. The others are counted, and compared by a single value.
 
-import type { Steps } from '../datatypes/steps.ts';
+import { type Steps, sortInSteps } from '../datatypes/steps.ts';
 import type { Value } from './analysis.ts';
-import type { KeyFilter } from './clause-binder.ts';
-import { ClauseBinder } from './clause-binder.ts';
 import type { Document, DocumentStore } from './document-store.ts';
-import { findCandidates, measureProbe, NO_MATCH } from './matchers.ts';
-import type { SearchRequest } from './search-request.ts';
-import { COSTS, WorkMeter } from './work-meter.ts';
+import { measureProbe } from './matchers.ts';
+import type { NearestNeighbors } from './query.ts';
+import type { SearchRequest, SortOrder } from './search-request.ts';
+import { Matches, type Visibility } from './selection/matches.ts';
+import { measureNearest } from './selection/nearest.ts';
+import { partition, Ranking } from './selection/ranking.ts';
+import { COSTS } from './work-meter.ts';
 
+export type { Visibility };
+
+/** The object of a hit or of a ranked document, with its numbers and its place in an array. */
+export const HIT_BYTES = 100;
 const NO_DISTANCES: readonly number[] = [];
 
 export interface Hit {
@@ -20,65 +27,200 @@ export interface Hit {
   readonly sortValue: Value | undefined;
 }
 
-export interface Visibility {
-  /** Documents that have expired by this time are left out. */
-  readonly nowMs: number;
-  /**
-   * Leaves out the other keys, which then affect neither the scores nor the limit of expansions. So
-   * all words count as equally rare, and all documents as equally long.
-   */
-  readonly mayRead?: KeyFilter | undefined;
+export interface HitOptions extends Visibility {
+  /** Gets HIT_BYTES for each hit that is kept, and their negation for each that is dropped. */
+  readonly memory?: { add(bytes: number): void } | undefined;
 }
 
-/** Calls `collect` for each document that passes the filter, in no particular order. */
-export function* findHits(
+export interface CollectOptions extends HitOptions {
+  /** If it is false, all scores are 0, and most filters need no test of each document. */
+  readonly isScored?: boolean;
+  /** The document is valid only during the call. */
+  collect(hit: Hit, document: Document): void;
+}
+
+export interface BestHits {
+  /** The number of all matches, or of the nearest neighbors. */
+  readonly total: number;
+  /** The hits from the offset on, in no particular order. KNN may have more than the limit. */
+  readonly hits: Hit[];
+  /** The hits that follow these, from the worst to the best. */
+  readonly spares: Hit[];
+}
+
+/** A match, with the value by which it is ranked. */
+interface Ranked {
+  readonly number: number;
+  readonly value: Value | undefined;
+}
+
+/** The signs are 1 for an ascending order, and -1 for a descending order. */
+interface Direction {
+  readonly valueSign: number;
+  readonly keySign: number;
+}
+
+const NEAREST_FIRST: Direction = { valueSign: 1, keySign: 1 };
+const HIGHEST_FIRST: Direction = { valueSign: -1, keySign: 1 };
+
+/** Collects each match in no particular order, or else the nearest neighbors by their distance. */
+export function findHits(
   store: DocumentStore,
   request: SearchRequest,
-  { nowMs, mayRead, collect }: Visibility & { collect(hit: Hit): void },
+  options: CollectOptions,
 ): Steps<void> {
-  const { keys, probes, query } = request;
-  const snapshot = store.openSnapshot();
-  try {
-    const meter = new WorkMeter();
-    const binder = new ClauseBinder(store, meter, { mayRead, scoring: query.scoring });
-    const root = yield* binder.bind(query.filter);
-    const lists = yield* findCandidates(store, root);
-    const seen = lists.length > 1 ? new Set<Document>() : undefined;
-    for (const { documents } of lists) {
-      // Later entries are newer than the snapshot.
-      const { length } = documents;
-      for (let at = 0; at < length; at++) {
-        meter.charge(COSTS.visit);
-        if (meter.isStepOver()) yield;
-        const document = documents[at] as Document;
-        if (!snapshot.contains(document) || document.expiresAtMs <= nowMs) continue;
-        if (seen?.has(document) || keys?.has(document.key) === false) continue;
-        seen?.add(document);
-        binder.watches.scan(document);
-        const score = root.score(document);
-        if (score === NO_MATCH) continue;
-        meter.charge(4 * COSTS.visit);
-        if (mayRead?.(document.key) === false) continue;
-        const distances =
-          probes.length === 0
-            ? NO_DISTANCES
-            : probes.map((each) => measureProbe(meter, each, document));
-        if (query.nearest !== undefined && distances[0] === undefined) continue;
-        const column = request.sortOrder?.column;
-        collect({
-          key: document.key,
-          digest: document.digest,
-          score: binder.finishScore(root, score, document),
-          distances,
-          sortValue:
-            column?.kind === 'distance'
-              ? distances[column.probe]
-              : column && store.getSortValue(document, column.field.ordinal),
-        });
-      }
+  const { isScored = true, collect } = options;
+  const { nearest } = request.query;
+  function* use(matches: Matches): Steps<void> {
+    const finder = new HitFinder(matches, request, options);
+    if (nearest === undefined) {
+      return yield* matches.visit({ isScored }, (number, score) => {
+        const document = matches.getDocument(number);
+        collect(finder.createHit(document, isScored ? score : 0), document);
+        return undefined;
+      });
     }
-  } finally {
-    snapshot.close();
+    const { best } = yield* finder.rankNearest(nearest, nearest.count);
+    for (const { number } of yield* sortInSteps(best, orderRanked(matches, NEAREST_FIRST))) {
+      const document = matches.getDocument(number);
+      collect(finder.createHit(document, isScored ? matches.score(document) : 0), document);
+      if (matches.meter.isStepOver()) yield;
+    }
+  }
+  return Matches.find(store, request, { ...options, use });
+}
+
+/** Finds the hits of a page. Its memory grows with the end of the page, not with the matches. */
+export function findBestHits(
+  store: DocumentStore,
+  request: SearchRequest,
+  options: HitOptions & { readonly spareCount: number },
+): Steps<BestHits> {
+  const use = (matches: Matches) =>
+    new HitFinder(matches, request, options).findBest(options.spareCount);
+  return Matches.find(store, request, { ...options, use });
+}
+
+class HitFinder {
+  readonly #matches: Matches;
+  readonly #request: SearchRequest;
+  readonly #memory: HitOptions['memory'];
+
+  constructor(matches: Matches, request: SearchRequest, { memory }: HitOptions) {
+    this.#matches = matches;
+    this.#request = request;
+    this.#memory = memory;
+  }
+
+  *findBest(spareCount: number): Steps<BestHits> {
+    const { query, offset, limit } = this.#request;
+    const { nearest } = query;
+    if (nearest === undefined && limit === 0) {
+      return { total: yield* this.#matches.count(), hits: [], spares: [] };
+    }
+    const { total, best } = yield* nearest === undefined
+      ? this.#rankMatches(offset + limit + spareCount)
+      : this.rankNearest(nearest, nearest.count + spareCount);
+    const count = nearest?.count ?? limit;
+    const order = orderRanked(
+      this.#matches,
+      nearest === undefined ? this.#chooseDirection() : NEAREST_FIRST,
+    );
+    yield* partition(best, count, order);
+    const worstFirst = yield* sortInSteps(best.splice(count), (one, other) => order(other, one));
+    const spares = yield* this.#createHits(worstFirst);
+    const hits = yield* this.#createHits(best);
+    if (nearest === undefined) return { total, hits, spares };
+    // The offset of KNN applies after SORTBY has ordered the neighbors.
+    if (offset > 0) yield* partition(hits, offset, chooseOrder(this.#request));
+    const skipped = hits.splice(0, offset);
+    this.#memory?.add(-HIT_BYTES * skipped.length);
+    return { total: Math.min(total, count), hits, spares };
+  }
+
+  /** Returns the nearest matches. The total counts only the matches that were measured. */
+  *rankNearest(probe: NearestNeighbors, count: number): Steps<{ total: number; best: Ranked[] }> {
+    if (count === 0) return { total: 0, best: [] };
+    const ranking = this.#createRanking(count, NEAREST_FIRST);
+    let total = 0;
+    const collect = (number: number, value: number) => {
+      total += 1;
+      return ranking.add({ number, value });
+    };
+    yield* measureNearest(this.#matches, { probe, count, collect });
+    return { total, best: yield* ranking.takeFrom(0) };
+  }
+
+  createHit(document: Document, score: number): Hit {
+    const { probes, sortOrder } = this.#request;
+    const { meter, store } = this.#matches;
+    meter.charge(4 * COSTS.visit);
+    const distances =
+      probes.length === 0
+        ? NO_DISTANCES
+        : probes.map((probe) => measureProbe(meter, probe, document));
+    const column = sortOrder?.column;
+    const sortValue =
+      column?.kind === 'distance'
+        ? distances[column.probe]
+        : column && store.getSortValue(document, column.field.ordinal);
+    return { key: document.key, digest: document.digest, score, distances, sortValue };
+  }
+
+  /** Returns the matches from the offset on, up to the rank `end`. */
+  *#rankMatches(end: number): Steps<{ total: number; best: Ranked[] }> {
+    const { sortOrder, offset } = this.#request;
+    const { meter, store } = this.#matches;
+    const direction = this.#chooseDirection();
+    const ranking = this.#createRanking(end, direction);
+    const sorted = sortOrder?.column;
+    const column = sorted?.kind === 'field' ? store.table.getColumn(sorted.field) : undefined;
+    let total = 0;
+    yield* this.#matches.visit({ isScored: sorted === undefined }, (number, score) => {
+      total += 1;
+      let value: Value | undefined = score;
+      if (column !== undefined) {
+        value = column.get(number);
+        // Most matches of a first page end here, without an object.
+        if (direction.valueSign * (value - (ranking.limit?.value as number)) > 0) return undefined;
+      } else if (sorted !== undefined) value = this.#readSortValue(number, sorted);
+      meter.charge(4 * COSTS.clause);
+      return ranking.add({ number, value });
+    });
+    return { total, best: yield* ranking.takeFrom(offset) };
+  }
+
+  #readSortValue(number: number, column: SortOrder['column']): Value | undefined {
+    const { meter, store } = this.#matches;
+    const document = this.#matches.getDocument(number);
+    meter.charge(COSTS.visit);
+    if (column.kind === 'field') return store.getSortValue(document, column.field.ordinal);
+    return measureProbe(meter, this.#request.probes[column.probe]!, document);
+  }
+
+  #createRanking(capacity: number, direction: Direction): Ranking<Ranked> {
+    const onResize = (change: number) => this.#memory?.add(change * HIT_BYTES);
+    return new Ranking({ capacity, order: orderRanked(this.#matches, direction), onResize });
+  }
+
+  #chooseDirection(): Direction {
+    const { sortOrder } = this.#request;
+    if (sortOrder === undefined) return HIGHEST_FIRST;
+    const sign = sortOrder.isDescending ? -1 : 1;
+    return { valueSign: sign, keySign: sign };
+  }
+
+  *#createHits(ranked: readonly Ranked[]): Steps<Hit[]> {
+    const matches = this.#matches;
+    const { sortOrder, query } = this.#request;
+    const isByScore = sortOrder === undefined && query.nearest === undefined;
+    const hits: Hit[] = [];
+    for (const { number, value } of ranked) {
+      const document = matches.getDocument(number);
+      hits.push(this.createHit(document, isByScore ? (value as number) : matches.score(document)));
+      if (matches.meter.isStepOver()) yield;
+    }
+    return hits;
   }
 }
 
@@ -98,8 +240,17 @@ export function chooseOrder({ sortOrder, query }: SearchRequest): HitOrder {
   return (one, other) => compareValues(one.score, other.score, -1) || compareKeys(one, other);
 }
 
-export function compareDistances(one: Hit, other: Hit): number {
+function compareDistances(one: Hit, other: Hit): number {
   return compareValues(one.distances[0], other.distances[0], 1) || compareKeys(one, other);
+}
+
+function orderRanked(
+  matches: Matches,
+  { valueSign, keySign }: Direction,
+): (one: Ranked, other: Ranked) => number {
+  return (one, other) =>
+    compareValues(one.value, other.value, valueSign) ||
+    keySign * compareKeys(matches.getDocument(one.number), matches.getDocument(other.number));
 }
 
 function compareValues(one: Value | undefined, other: Value | undefined, sign: number): number {
@@ -113,6 +264,9 @@ function compareValues(one: Value | undefined, other: Value | undefined, sign: n
  * Ties are broken by key, so that all nodes return the same pages. Shorter keys come first, which
  * puts numbered keys in the order of their creation, as Redis does.
  */
-function compareKeys({ key: one }: Hit, { key: other }: Hit): number {
+export function compareKeys(
+  { key: one }: Pick<Hit, 'key'>,
+  { key: other }: Pick<Hit, 'key'>,
+): number {
   return one.length - other.length || (one < other ? -1 : Number(one > other));
 }

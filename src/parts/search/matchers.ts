@@ -22,8 +22,6 @@ import { COSTS, type WorkMeter } from './work-meter.ts';
 /** The score of a document that does not match. Other scores are not negative. */
 export const NO_MATCH = -1;
 const NO_POSITIONS: Positions = [];
-/** Above this share of all documents, testing all of them is cheaper than merging postings. */
-const CANDIDATE_SHARE_MAX = 0.4;
 
 export interface Candidates {
   readonly lists: readonly Postings[];
@@ -143,19 +141,24 @@ export function measureProbe(
   return measureDistance(field, vector, joined);
 }
 
-function* propose(matcher: Matcher, countMax: number): Steps<Candidates | undefined> {
+export function* propose(matcher: Matcher, countMax: number): Steps<Candidates | undefined> {
   const proposal = matcher.propose(countMax);
   return proposal === undefined || 'lists' in proposal ? proposal : yield* proposal;
 }
 
-/** Finds few candidates for a whole query, at a cost that is proportional to their number. */
-export function* findCandidates(store: DocumentStore, root: Matcher): Steps<readonly Postings[]> {
-  const worthwhileMax = CANDIDATE_SHARE_MAX * store.all.count;
+/**
+ * Finds few candidates for a whole query, at a cost that is proportional to their number. Returns
+ * undefined if they are more than `worthwhileMax`.
+ */
+export function* findCandidates(
+  root: Matcher,
+  worthwhileMax: number,
+): Steps<readonly Postings[] | undefined> {
   // Listing a range of numbers takes time, so the limit grows until the best clause is within it.
   for (let countMax = 64; ; countMax *= 8) {
     const candidates = yield* propose(root, Math.min(countMax, worthwhileMax));
     if (candidates !== undefined) return candidates.lists;
-    if (countMax >= worthwhileMax) return [store.all];
+    if (countMax >= worthwhileMax) return undefined;
     yield;
   }
 }

@@ -279,7 +279,7 @@ test('a paused query or save sees the documents of its first step, whatever is w
     for (let number = 0; number < count; number++) write(number, round);
   };
   for (const query of ['common', 'word*', '@n:[0 inf]']) {
-    const steps = fixture.index.search(fixture.parse(query, 'LIMIT 0 0'), { nowMs: 0 });
+    const steps = fixture.index.search(fixture.parse(query), { nowMs: 0 });
     ok(!steps.next().done, `${query} pauses`);
     overwriteAll();
     equal(finish(steps).total, count, query);

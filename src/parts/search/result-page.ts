@@ -9,18 +9,23 @@ import type { Steps } from '../datatypes/steps.ts';
 import { analyze } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
 import { DocumentStore } from './document-store.ts';
-import { chooseOrder, compareDistances, findHits, type Hit, type Visibility } from './hits.ts';
+import {
+  chooseOrder,
+  findBestHits,
+  findHits,
+  HIT_BYTES,
+  type Hit,
+  type Visibility,
+} from './hits.ts';
 import { listDistances, listValues, type NamedValue } from './result-values.ts';
 import type { SearchRequest } from './search-request.ts';
 import { computeDigest, type Source, SourceReader } from './source.ts';
 
-/** The object of a hit, with its numbers and its place in a heap. Its key belongs to the index. */
-const HIT_BYTES = 100;
 /** The objects that hold one value of a result. */
 const VALUE_OVERHEAD_BYTES = 200;
 /** If more documents than this change while a page is read, the page is not full. */
 const SPARE_HITS = 256;
-/** Taking a hit from a heap costs about a microsecond. */
+/** Adding a hit to a heap costs up to a microsecond. */
 const STEP_HITS = 256;
 
 /** Counts the memory that a query holds. */
@@ -62,32 +67,12 @@ export class ResultPage {
     options: SearchOptions,
   ): Steps<ResultPage> {
     const page = new ResultPage(store.definition, request, options.memory);
-    const { nearest } = request.query;
-    const order = nearest === undefined ? chooseOrder(request) : compareDistances;
-    const needed = nearest?.count ?? request.offset + request.limit;
-    // Only the best hits are kept, so that a query's memory does not grow with its matches.
-    const worstFirst = new BinaryHeap<Hit>((one, other) => order(other, one));
-    const collect = (hit: Hit) => {
-      page.#total += 1;
-      if (worstFirst.size === needed + SPARE_HITS) {
-        if (order(hit, worstFirst.first as Hit) > 0) return;
-        worstFirst.takeFirst();
-      } else options.memory?.add(HIT_BYTES);
-      worstFirst.add(hit);
-    };
-    yield* findHits(store, request, { ...options, collect });
-    page.#total = Math.min(page.#total, nearest?.count ?? page.#total);
-    while (worstFirst.size > 0) {
-      const isSpare = worstFirst.size > needed;
-      const hit = worstFirst.takeFirst() as Hit;
-      if (isSpare) page.#spares.push(hit);
-      else page.#hits.add(hit);
-      if (worstFirst.size % STEP_HITS === STEP_HITS - 1) yield;
-    }
-    for (let skipped = 1; skipped <= request.offset && page.#hits.size > 0; skipped++) {
-      page.#hits.takeFirst();
-      options.memory?.add(-HIT_BYTES);
-      if (skipped % STEP_HITS === 0) yield;
+    const best = yield* findBestHits(store, request, { ...options, spareCount: SPARE_HITS });
+    page.#total = best.total;
+    page.#spares.push(...best.spares);
+    for (const hit of best.hits) {
+      page.#hits.add(hit);
+      if (page.#hits.size % STEP_HITS === 0) yield;
     }
     return page;
   }

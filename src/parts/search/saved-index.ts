@@ -39,10 +39,9 @@ export function* encodeChunks(store: DocumentStore): Generator<Buffer, void, voi
   const snapshot = store.openSnapshot();
   try {
     let chunk = new ChunkWriter();
-    for (const document of store.all.documents) {
-      if (document.addedAt > snapshot.version) break;
-      if (!snapshot.contains(document)) continue;
-      chunk.writeDocument(store, document);
+    const { documents } = snapshot;
+    for (let number = documents.findNext(0); number > 0; number = documents.findNext(number)) {
+      chunk.writeDocument(store, store.table.getDocument(number));
       if (chunk.writer.length < CHUNK_BYTES) continue;
       yield chunk.writer.view();
       chunk = new ChunkWriter();

@@ -13,7 +13,7 @@ interface ElementFormat {
 }
 
 /** From this length on, Redis adds in an order that depends on the processor. */
-const PARALLEL_DIMENSIONS_MIN = 16;
+export const PARALLEL_DIMENSIONS_MIN = 16;
 
 const scratch = new DataView(new ArrayBuffer(4));
 
@@ -59,9 +59,13 @@ export function allocateVector(space: VectorSpace, length: number): Vector {
 export function decodeVector(space: VectorSpace, blob: Uint8Array): Vector | undefined {
   if (blob.length !== countBlobBytes(space)) return undefined;
   const { bytes, read } = ELEMENT_TYPES[space.elementType];
-  const view = new DataView(blob.buffer, blob.byteOffset, blob.length);
   const vector = allocateVector(space, space.dimensions);
-  for (let at = 0; at < vector.length; at++) vector[at] = read(view, at * bytes);
+  // Like the typed arrays of a saved index, this copy assumes a little-endian processor.
+  if (bytes === vector.BYTES_PER_ELEMENT) new Uint8Array(vector.buffer).set(blob);
+  else {
+    const view = new DataView(blob.buffer, blob.byteOffset, blob.length);
+    for (let at = 0; at < vector.length; at++) vector[at] = read(view, at * bytes);
+  }
   return scaleForMetric(space, vector);
 }
 
@@ -83,7 +87,7 @@ function scaleForMetric(space: VectorSpace, vector: Vector): Vector {
   return vector;
 }
 
-function roundToPrecision(space: VectorSpace, value: number): number {
+export function roundToPrecision(space: VectorSpace, value: number): number {
   return space.elementType === 'FLOAT64' ? value : Math.fround(value);
 }
 
@@ -115,7 +119,7 @@ function multiply(query: Vector, joined: Vector, from: number): number {
 }
 
 /** Four products at a time let the processor overlap the additions. */
-function sumProducts(query: Vector, joined: Vector, from: number): number {
+export function sumProducts(query: Vector, joined: Vector, from: number): number {
   const { length } = query;
   let sum = 0;
   let at = 0;
@@ -129,7 +133,7 @@ function sumProducts(query: Vector, joined: Vector, from: number): number {
   return sum;
 }
 
-function sumSquaredDifferences(query: Vector, joined: Vector, from: number): number {
+export function sumSquaredDifferences(query: Vector, joined: Vector, from: number): number {
   let sum = 0;
   for (let at = 0; at < query.length; at++) {
     const difference = query[at]! - joined[from + at]!;

@@ -8,6 +8,8 @@ export const COSTS = {
   visit: 100,
   /** Testing a clause, or recording an occurrence of a term. */
   clause: 10,
+  /** Finding or marking the number of a document in a bitmap. */
+  number: 5,
 } as const;
 
 const STEP_UNITS = 200_000;
