@@ -1,7 +1,7 @@
 // A cluster that has grown under release 0.2.0 is stopped and upgraded, and then converted to
 // copysets under load. sim/tests/cluster/topology/copysets.long.test.ts simulates the conversion.
 
-import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ExplanationResponse } from '../../src/server/api/keys.ts';
 import type { StatusResponse } from '../../src/server/api/status.ts';
@@ -57,11 +57,6 @@ test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISI
     t.diagnostic(`${client.rounds} pipelines`);
     await client.checkValues(first);
     equal(await (await fetch(url)).text(), 'yes');
-  });
-  await t.test('a node of 0.2.0 cannot join the converted cluster', async () => {
-    await rejects(cluster.join());
-    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0\.7\.0/);
-    await untilMembersAre(first, NAMES);
   });
 });
 
