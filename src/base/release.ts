@@ -68,6 +68,9 @@ export const FEED_PREFIXES_RELEASE = 7;
 /** The first release that reads tables with a prefix index (sstable/prefix-index.ts). */
 export const PREFIX_INDEX_RELEASE = 7;
 
+/** The first release with aliases, GEO fields and separated fields (search/definition.ts). */
+export const SCHEMA_RELEASE = 7;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

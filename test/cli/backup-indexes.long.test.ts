@@ -19,7 +19,8 @@ test('a restore brings back the indexes that a flush has dropped', async (t) => 
   const run = (command: string, ...flags: string[]) => {
     return runKvorum([command, directory, '--url', httpUrl, ...flags]);
   };
-  const query = 'FT.SEARCH bikes @kind:{road} NOCONTENT';
+  const create = 'FT.CREATE bikes ON JSON PREFIX 1 bike: SCHEMA $.kind AS kind TAG';
+  const query = 'FT.SEARCH shop @kind:{road} NOCONTENT';
   const backUp = async (...flags: string[]) => {
     const { format, neededRelease } = JSON.parse((await run('backup', '--json', ...flags)).stdout);
     return { format, neededRelease };
@@ -28,27 +29,47 @@ test('a restore brings back the indexes that a flush has dropped', async (t) => 
   deepEqual(await backUp(), { format: 2, neededRelease: 5 });
   await send('JSON.SET bike:1 $ {"kind":"road"}');
   deepEqual(await backUp(), { format: 3, neededRelease: 6 });
-  equal(await send('FT.CREATE bikes ON JSON SCHEMA $.kind AS kind TAG'), 'OK');
-  match((await run('backup')).stdout, /1 indexes/);
+  equal(await send(create), 'OK');
+  deepEqual(await backUp(), { format: 3, neededRelease: 6 });
+  equal(await send('FT.CREATE owners PREFIX 1 owner SCHEMA name TEXT'), 'OK');
+  equal(await send('FT.ALIASADD shop bikes'), 'OK');
+  match((await run('backup')).stdout, /2 indexes/);
+  deepEqual(await backUp(), { format: 3, neededRelease: 7 });
 
   equal(await send('FLUSHALL'), 'OK');
-  match((await run('restore', '--dry-run')).stdout, /indexes to restore: bikes/);
-  const command = 'FT.CREATE bikes ON JSON SCHEMA $.kind AS kind TAG';
-  for (const flags of [['--keys-only'], ['--match', 'bike:*'], ['--into', '3']]) {
-    const { code, stderr } = await run('restore', '--missing', ...flags);
-    ok(stderr.includes('leaves out the index bikes') && stderr.includes(command), stderr);
-    equal(code, 0);
-  }
-  equal(await send('FT._LIST'), '');
+  match((await run('restore', '--dry-run')).stdout, /indexes to restore: bikes, owners/);
+  const { code, stderr } = await run('restore', '--keys-only');
+  ok(stderr.includes('leaves out the index bikes'), stderr);
+  ok(stderr.includes(`${create}, then FT.ALIASADD shop bikes`), stderr);
+  deepEqual([code, await send('FT._LIST')], [0, '']);
+  await run('restore', '--missing', '--match', 'bike:*');
+  deepEqual([await send('FT._LIST'), await send(query)], ['bikes', '1,bike:1']);
+
   equal(await send('FLUSHALL'), 'OK');
-  match((await run('restore', '--keyspace', 'default')).stdout, /indexes: 1 written \(bikes\)/);
+  match((await run('restore', '--into', 'before')).stdout, /indexes: 2 written.*aliases: 1 w/s);
+  equal(await send('FT._LIST'), '');
+  await send('SELECT before');
   equal(await send(query), '1,bike:1');
-  match((await run('restore', '--missing')).stdout, /indexes: 0 written, 1 identical/);
+  await send('SELECT 0');
+  const recipe = await run(
+    'restore',
+    '--at',
+    new Date().toISOString(),
+    '--missing',
+    '--keyspace',
+    'default',
+  );
+  match(recipe.stdout, /indexes: 2 written \(bikes, owners\)/);
+  equal(await send(query), '1,bike:1');
+  match((await run('restore', '--missing')).stdout, /indexes: 0 written, 2 identical/);
   doesNotMatch((await run('restore', '--missing', '--keys-only')).stderr, /index/);
 
   await send('FT.DROPINDEX bikes');
   await send('FT.CREATE bikes SCHEMA other TAG');
-  match((await run('restore', '--missing')).stdout, /kept bikes: .* different definition/);
-  match((await run('restore', '--replace')).stdout, /indexes: 1 written/);
+  await send('FT.ALIASADD shop owners');
+  for (const flags of [['--missing'], ['--replace', '--match', 'bike:*']]) {
+    match((await run('restore', ...flags)).stdout, /kept bikes: .* different.*kept shop: /s);
+  }
+  match((await run('restore', '--replace')).stdout, /indexes: 1 written.*aliases: 1 written/s);
   equal(await send(query), '1,bike:1');
 });

@@ -135,6 +135,7 @@ const NODE_INTERFACE = [
   'src/log/leader/proposals/client-queue.ts',
   'src/log/leader/proposals/proposal.ts',
   'src/cluster/keyspace/',
+  'src/cluster/topology/index-records.ts',
   'src/cluster/topology/keyspace-copies.ts',
   'src/cluster/node/backup.ts',
   'src/cluster/node/conditions/condition.ts',
@@ -195,6 +196,7 @@ const BELOW_PROCESS = [
   'src/tools/client/',
   'src/parts/rdb/',
   'src/parts/datatypes/', // Allowed because an import stages collections.
+  'src/parts/search/', // Allowed because imports and backups move definitions of indexes.
   'src/dynamo/merge/', // Allowed because a configuration may name merge functions.
   'src/dynamo/ring/slot.ts', // Allowed because append-only files delete keys by slot.
   'src/parts/storage/open-engine.ts', // Allowed because the background job thread loads this file.

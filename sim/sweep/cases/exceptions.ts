@@ -32,6 +32,7 @@ export const EXCEPTIONS: readonly SweepCase[] = [
     `${LIBRARIES} | FUNCTION STATS => $n`,
     `${INDEXES} | FT.CREATE @index PREFIX 1 @doc SCHEMA text TEXT => OK`,
     `${INDEXES} | FT.ALTER @index1 SCHEMA ADD tag TAG => OK`,
+    `${INDEXES} | FT.ALIASADD @alias @index1 => OK`,
     `${INDEXES} | FT.DROPINDEX @index1 => OK`,
   ),
 ];

@@ -12,6 +12,11 @@ export const SEARCH_CASES: readonly SweepCase[] = [
     `${DOCUMENTS} | FT.SEARCH @index %1 => @doc1`,
     `${DOCUMENTS} | FT.INFO @index => $n`,
     `${DOCUMENTS} | FT._LIST => @index`,
+    `${DOCUMENTS} | KV.INDEXES => @index`,
+    `${DOCUMENTS} | FT.ALIASADD @alias @index => OK`,
+    `${DOCUMENTS} | FT.ALIASUPDATE @alias @index => OK`,
+    `${DOCUMENTS}; FT.ALIASADD @alias @index | FT.ALIASLIST @index => @alias`,
+    `${DOCUMENTS}; FT.ALIASADD @alias @index | FT.ALIASDEL @alias => OK`,
     `${DOCUMENTS} | FT.DROPINDEX @index => OK`,
   ),
   ...linear(

@@ -8,6 +8,8 @@ export interface IndexRecord {
   readonly database: number;
   /** The arguments of FT.CREATE, beginning with the name, with one character for each byte. */
   readonly words: readonly string[];
+  /** The other names of the index, sorted. Absent if it has none. No name is used twice. */
+  readonly aliases?: readonly string[];
 }
 
 /** Parses the field of an encoded topology. Throws BAD_BYTES. */
@@ -21,13 +23,36 @@ export function nameOfIndex({ words }: IndexRecord): string {
   return words[0] as string;
 }
 
-/** Returns a text that is the same for two records if and only if they are equal. */
+/** Whether this is the name of the index, or one of its aliases. */
+export function isKnownAs(record: IndexRecord, name: string): boolean {
+  return nameOfIndex(record) === name || (record.aliases?.includes(name) ?? false);
+}
+
+/** Gives an alias to the index `owner`, or to no index, and takes it from any other index. */
+export function withAlias(
+  records: readonly IndexRecord[],
+  alias: string,
+  owner: IndexRecord | undefined,
+): IndexRecord[] {
+  return records.map((record) => {
+    const { aliases: former = [], ...definition } = record;
+    if (former.includes(alias) === (record === owner)) return record;
+    const aliases = record === owner ? [...former, alias] : former.filter((each) => each !== alias);
+    return aliases.length === 0 ? definition : { ...definition, aliases: aliases.sort() };
+  });
+}
+
+/** Returns a text that is the same for two records if and only if only their aliases differ. */
 export function formatIndexRecord({ database, words }: IndexRecord): string {
   return JSON.stringify([database, words]);
 }
 
 function isIndexRecord(json: unknown): json is IndexRecord {
-  const { database, words } = Object(json);
-  if (!Number.isSafeInteger(database) || database < 0 || !Array.isArray(words)) return false;
-  return words.length > 0 && words.every((word) => typeof word === 'string');
+  const { aliases = [], database, words } = Object(json);
+  if (!Number.isSafeInteger(database) || database < 0) return false;
+  return isTextList(words) && words.length > 0 && isTextList(aliases);
+}
+
+function isTextList(json: unknown): json is string[] {
+  return Array.isArray(json) && json.every((each) => typeof each === 'string');
 }

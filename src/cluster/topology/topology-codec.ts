@@ -11,7 +11,7 @@
 //   closing        { keyspaces, id, since }, during SWAPDB
 //   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
 //   consumers      [{ id, name, user, database, retentionMs, registeredMs, isOfIndexes }, …]
-//   indexes        [{ database, words }, …], one character per byte
+//   indexes        [{ database, words, aliases }, …], one character per byte
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
 //   release        the cluster's release (base/release.ts), from 4 on

@@ -37,6 +37,7 @@ const Bytes = Type.String({ pattern: '^[\\u0000-\\u00ff]*$' });
 const SavedIndex = Type.Object({
   keyspace: text(),
   words: Type.Array(Bytes, { description: 'The arguments of FT.CREATE.' }),
+  aliases: optional(Type.Array(Bytes)),
 });
 
 export const Definitions = Type.Object({
@@ -65,6 +66,7 @@ export const DefinitionOutcomes = Type.Object({
   users: Type.Array(DefinitionOutcome),
   libraries: Type.Array(DefinitionOutcome),
   indexes: optional(Type.Array(DefinitionOutcome)),
+  aliases: optional(Type.Array(DefinitionOutcome)),
   settings: optional(Type.Array(DefinitionOutcome)),
 });
 

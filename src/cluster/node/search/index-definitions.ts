@@ -1,9 +1,14 @@
 // Looks up and changes the definitions of the search indexes, which the topology holds.
+// Aliases are resolved here, and nowhere else.
 
 import { KvorumError } from '../../../base/errors.ts';
-import { formatRelease, SEARCH_RELEASE } from '../../../base/release.ts';
+import { formatRelease, SCHEMA_RELEASE } from '../../../base/release.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { type IndexRecord, nameOfIndex } from '../../topology/index-records.ts';
+import {
+  findReleaseOfDefinition,
+  parseRecordedDefinition,
+} from '../../../parts/search/definition.ts';
+import { type IndexRecord, isKnownAs } from '../../topology/index-records.ts';
 import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import type { SearchDependencies } from './search-context.ts';
@@ -15,7 +20,8 @@ const WORD_OVERHEAD_BYTES = 3;
 
 const NOT_UPGRADED = new KvorumError(
   'NOT_UPGRADED',
-  `search indexes need release ${formatRelease(SEARCH_RELEASE)} on all nodes`,
+  `an alias, a GEO field, or an added field that is named like an option needs release ` +
+    `${formatRelease(SCHEMA_RELEASE)} on all nodes`,
   'Upgrade the remaining nodes.',
 );
 const TOO_MANY = new KvorumError(
@@ -36,11 +42,12 @@ const UNDECIDED = new KvorumError(
 
 export interface IndexName {
   readonly database: number;
-  /** One character for each byte. */
+  /** The name or an alias, with one character for each byte. */
   readonly name: string;
 }
 
 type Dependencies = Pick<SearchDependencies, 'controller' | 'log' | 'map'>;
+/** Returns the same records if it changes nothing. It may be called several times. */
 type Change = (records: readonly IndexRecord[]) => readonly IndexRecord[];
 
 /** If too few voters respond, the methods reject with NO_ANSWER or INDETERMINATE. */
@@ -73,24 +80,37 @@ export class IndexDefinitions {
 
   /**
    * Replaces the words of an index with the result of `change`, which is undefined for no index.
-   * Rejects with NOT_UPGRADED, NO_SUCH_KEYSPACE, VALUE_TOO_LARGE, and the errors of `change`.
+   * The aliases stay and end with the index. Rejects like updateAllIn().
    */
   async update(
-    wanted: IndexName,
+    { database, name }: IndexName,
     change: (words: IndexRecord['words'] | undefined) => IndexRecord['words'] | undefined,
   ): Promise<void> {
-    const { map } = this.#dependencies;
-    const { database } = wanted;
-    await this.list();
-    await this.#change((records) => {
-      const known = records.find((each) => hasName(each, wanted));
+    await this.updateAllIn(database, (records) => {
+      const known = records.find((each) => isKnownAs(each, name));
       const words = change(known?.words);
-      if (words === known?.words) return records;
       const others = records.filter((each) => each !== known);
-      if (words === undefined) return others;
-      if (!map.hasRelease(SEARCH_RELEASE)) throw NOT_UPGRADED;
+      if (words === known?.words) return records;
+      return words === undefined ? others : [...others, { ...known, database, words }];
+    });
+  }
+
+  /**
+   * Changes the indexes of a database in one step. Rejects with NOT_UPGRADED, NO_SUCH_KEYSPACE,
+   * VALUE_TOO_LARGE, and the errors of `change`.
+   */
+  async updateAllIn(database: number, change: Change): Promise<void> {
+    const { map } = this.#dependencies;
+    await this.list();
+    await this.#change((all) => {
+      const before = all.filter((each) => each.database === database);
+      const after = change(before);
+      const added = after.filter((each) => !before.includes(each));
+      if (added.length === 0 && after.length === before.length) return all;
+      const next = [...all.filter((each) => each.database !== database), ...after];
+      if (added.length === 0) return next;
+      if (!map.hasRelease(SCHEMA_RELEASE) && added.some(needsSchemaRelease)) throw NOT_UPGRADED;
       findKeyspace(map.topology.served, String(database));
-      const next = [...others, { database, words }];
       if (countBytes(next) > DEFINITIONS_BYTES_MAX) throw TOO_MANY;
       return next;
     });
@@ -124,10 +144,15 @@ export class IndexDefinitions {
 }
 
 function hasName(record: IndexRecord, { database, name }: IndexName): boolean {
-  return record.database === database && nameOfIndex(record) === name;
+  return record.database === database && isKnownAs(record, name);
+}
+
+function needsSchemaRelease({ aliases, words }: IndexRecord): boolean {
+  if (aliases !== undefined) return true;
+  return findReleaseOfDefinition(parseRecordedDefinition(words)) >= SCHEMA_RELEASE;
 }
 
 function countBytes(records: readonly IndexRecord[]): number {
-  const words = records.flatMap((record) => record.words);
+  const words = records.flatMap(({ aliases = [], words }) => [...words, ...aliases]);
   return words.reduce((sum, { length }) => sum + length + WORD_OVERHEAD_BYTES, 0);
 }

@@ -43,6 +43,10 @@ export function checkIndexRights(call: Call, definition: IndexDefinition): void 
   if (denied !== undefined) throw new IndexDenial(denied);
 }
 
+export function mayUseIndex(call: Call, definition: IndexDefinition): boolean {
+  return findDeniedPrefix(call, definition) === undefined;
+}
+
 /**
  * Returns which keys a query may find, or undefined if it may find all. Throws IndexDenial if the
  * caller may read no key of the index.

@@ -67,14 +67,18 @@ export const DEFINITION_ROUTES = [
       const wanted = parseDefinitions(call.body);
       const libraries = await restoreLibraries(call, wanted.libraries, existing);
       const indexes: DefinitionOutcome[] = [];
+      const aliases: DefinitionOutcome[] = [];
       for (const index of wanted.indexes ?? []) {
-        indexes.push(await restoreIndex(call, index, judgeConflict(existing)));
+        const outcomes = await restoreIndex(call, index, judgeConflict(existing));
+        indexes.push(outcomes.index);
+        aliases.push(...outcomes.aliases);
       }
       const settings = await restoreSettings(call, wanted.settings ?? {}, existing);
       // Users are restored last, because that may revoke the caller's permissions.
       const users = await restoreUsers(wanted.users, call.view.resp.info.access, existing);
       if (ended.length > 0) await loads.restores.end(ended);
-      return { libraries, ...(wanted.indexes && { indexes }), settings, users };
+      const search = { ...(wanted.indexes && { indexes }), ...(aliases.length > 0 && { aliases }) };
+      return { libraries, ...search, settings, users };
     },
   }),
 ];

@@ -7,11 +7,15 @@ import {
   SINGLE_VALUE_TYPES,
 } from '../../../base/data-types.ts';
 import type { Glob } from '../../../base/glob.ts';
-import { ACTIVE_ACTIVE_RELEASE, SEARCH_RELEASE } from '../../../base/release.ts';
+import { ACTIVE_ACTIVE_RELEASE, SCHEMA_RELEASE } from '../../../base/release.ts';
 import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
 import { isHead, listSavedValues } from '../../../cluster/node/backup-format.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
-import type { Definitions } from '../../../server/api/maintenance.ts';
+import {
+  findReleaseOfDefinition,
+  parseRecordedDefinition,
+} from '../../../parts/search/definition.ts';
+import type { Definitions, SavedIndex } from '../../../server/api/maintenance.ts';
 import type { BackupStore } from './backup-store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 import { LayerReader } from './layer-reader.ts';
@@ -65,5 +69,10 @@ export function findReleaseOfDefinitions({
   keyspaces = [],
 }: Definitions & { readonly keyspaces?: readonly ClusterKeyspace[] }): number {
   if (keyspaces.some((each) => each.isActiveActive)) return ACTIVE_ACTIVE_RELEASE;
-  return indexes.length > 0 ? SEARCH_RELEASE : BASE_RELEASE;
+  return Math.max(BASE_RELEASE, ...indexes.map(findReleaseOfIndex));
+}
+
+function findReleaseOfIndex({ aliases = [], words }: SavedIndex): number {
+  if (aliases.length > 0) return SCHEMA_RELEASE;
+  return findReleaseOfDefinition(parseRecordedDefinition(words));
 }

@@ -12,8 +12,8 @@ import type {
   Definitions,
   ExistingPolicy,
 } from '../../../server/api/maintenance.ts';
-import { nameSavedIndex, type SavedDefinitions } from '../backup/backup-directory.ts';
-import type { ClusterCopies } from '../backup/cluster-copies.ts';
+import { nameSavedIndex } from '../backup/backup-directory.ts';
+import type { RestorePlan, RestoreRequest } from './restore-plan.ts';
 import { compareKeyspaces, type KeyspaceDifference } from './saved-keyspaces.ts';
 
 export interface RestoredDefinitions extends DefinitionOutcomes {
@@ -24,44 +24,31 @@ const DEFAULT_USER_RESTORED =
   '  the user default has the passwords and rights of the backup; if that locks you out, see ' +
   'docs/operating/access.md#recovering-from-a-lock-out';
 
-/**
- * Restores the definitions and compares the keyspaces. With `onlyKeyspace`, only that keyspace is
- * compared, and only its indexes are written. This ends the restore of the keyspaces in `toEnd`.
- */
+/** Restores the planned definitions and compares the keyspaces. This ends the restore. */
 export async function restoreDefinitions(
-  cluster: ClusterCopies,
-  saved: SavedDefinitions,
-  options: {
-    readonly existing: ExistingPolicy;
-    readonly onlyKeyspace: string | undefined;
-    readonly toEnd: readonly string[];
-  },
+  { records: { toEnd }, request }: RestorePlan,
+  wanted: Definitions,
 ): Promise<RestoredDefinitions> {
-  const { existing, onlyKeyspace, toEnd } = options;
-  const chosen = saved.keyspaces.filter(({ name }) => name === (onlyKeyspace ?? name));
+  const { cluster, into, keyspace: only, manifest, match } = request;
+  const saved = into === undefined && match === undefined ? manifest.definitions?.keyspaces : [];
+  const chosen = (saved ?? []).filter(({ name }) => name === (only?.name ?? name));
   const keyspaces = compareKeyspaces(chosen, await cluster.keyspaces());
-  const wanted = selectDefinitions(saved, onlyKeyspace);
   if (describeSaved(wanted).length === 0) {
     await cluster.endRestore(toEnd);
     return { keyspaces, users: [], libraries: [] };
   }
   const outcomes = await cluster
-    .restoreDefinitions(wanted, existing, toEnd)
+    .restoreDefinitions(wanted, choosePolicy(request), toEnd)
     .catch((error) => refuseAll(wanted, messageOf(error)));
   // A node of an earlier release ignores the indexes.
   const { indexes } = refuseAll(wanted, 'the node must be upgraded first');
   return { keyspaces, ...(indexes && { indexes }), ...outcomes };
 }
 
-/** Returns what a restore of all keyspaces, or of `onlyKeyspace`, writes. */
-export function selectDefinitions(
-  { users, libraries, indexes = [], settings = {} }: Definitions,
-  onlyKeyspace: string | undefined,
-): Definitions {
-  const chosen = indexes.filter(({ keyspace }) => keyspace === (onlyKeyspace ?? keyspace));
-  const others =
-    onlyKeyspace === undefined ? { users, libraries, settings } : { users: [], libraries: [] };
-  return chosen.length === 0 ? others : { ...others, indexes: chosen };
+/** A restore of some keys replaces no index, because that index may also serve other keys. */
+function choosePolicy({ extent, match }: RestoreRequest): ExistingPolicy {
+  if (match !== undefined || extent === 'missing') return 'keep';
+  return extent === 'all' ? 'replace' : 'refuse';
 }
 
 function refuseAll(
@@ -84,6 +71,7 @@ export function describeSaved(saved: Definitions): string[] {
     users: users.map(({ name }) => name),
     'function libraries': libraries.map(libraryName),
     indexes: indexes.map(nameSavedIndex),
+    aliases: indexes.flatMap(({ aliases = [] }) => aliases),
     settings: Object.keys(settings),
   };
   return Object.entries(namesByTitle)
@@ -93,7 +81,7 @@ export function describeSaved(saved: Definitions): string[] {
 
 /** Returns human-readable lines on what was restored and what was deliberately kept. */
 export function describeRestored(restored: RestoredDefinitions): string[] {
-  const { users, libraries, keyspaces, indexes = [], settings = [] } = restored;
+  const { users, libraries, keyspaces, indexes = [], aliases = [], settings = [] } = restored;
   const differing = keyspaces.filter(({ changesMeaning }) => !changesMeaning);
   const hasDefault = users.some((user) => user.name === DEFAULT_USER && user.result === 'written');
   return [
@@ -101,6 +89,7 @@ export function describeRestored(restored: RestoredDefinitions): string[] {
     ...(hasDefault ? [DEFAULT_USER_RESTORED] : []),
     ...describeOutcomes('function libraries', libraries),
     ...describeOutcomes('indexes', indexes),
+    ...describeOutcomes('aliases', aliases),
     ...describeOutcomes('settings', settings),
     ...differing.map(({ name, text }) => `keyspace ${name} keeps its settings: ${text}`),
   ];
@@ -120,7 +109,7 @@ function describeOutcomes(title: string, outcomes: readonly DefinitionOutcome[])
 
 /** Lists each definition that was not restored, with the reason. */
 export function listOmitted(restored: RestoredDefinitions): string[] {
-  const { users, libraries, keyspaces, indexes = [], settings = [] } = restored;
+  const { users, libraries, keyspaces, indexes = [], aliases = [], settings = [] } = restored;
   const refused = (kind: string, outcomes: readonly DefinitionOutcome[]) => {
     return outcomes
       .filter(({ result }) => result === 'refused')
@@ -131,6 +120,7 @@ export function listOmitted(restored: RestoredDefinitions): string[] {
     ...refused('user', users),
     ...refused('library', libraries),
     ...refused('index', indexes),
+    ...refused('alias', aliases),
     ...refused('setting', settings),
     ...changed.map(({ name, text }) => `keyspace ${name} (${text})`),
   ];

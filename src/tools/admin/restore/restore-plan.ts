@@ -7,7 +7,8 @@ import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import { countValues } from '../../../cluster/keyspace/slot-reads/part-contents.ts';
 import { isPage } from '../../../cluster/node/backup-format.ts';
-import type { Definitions } from '../../../server/api/maintenance.ts';
+import { coversKey, parseRecordedDefinition } from '../../../parts/search/definition.ts';
+import type { Definitions, SavedIndex } from '../../../server/api/maintenance.ts';
 import type { Manifest, SavedKeyspace } from '../backup/backup-directory.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';
@@ -16,7 +17,6 @@ import { SavedSlots } from '../backup/saved-slots.ts';
 import { planRecords, type RestoreRecords } from './interrupted-restore.ts';
 import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
-import { selectDefinitions } from './restore-definitions.ts';
 import { refuseOldCluster } from './restore-release.ts';
 import { refuseUnmergeableKeys } from './unmergeable-keys.ts';
 
@@ -64,6 +64,8 @@ export interface RestorePlan extends Selection {
   /** Whether existing keys are accepted because they come from an interrupted restore. */
   readonly isContinuation: boolean;
   readonly records: RestoreRecords;
+  /** The indexes of the selected keys, each with the name of its keyspace in the cluster. */
+  readonly indexes: readonly SavedIndex[];
   /** The definitions to write after the keys; undefined if the restore has only keys. */
   readonly definitions: Definitions | undefined;
 }
@@ -110,7 +112,8 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   const files = manifest.files.map(({ name }) => name);
   const selection = { request, glob, slots: await SavedSlots.read(store, files) };
   const { chosen, steps } = await chooseKeyspaces(selection, current);
-  const definitions = chooseDefinitions(request);
+  const indexes = await chooseIndexes(selection, chosen);
+  const definitions = chooseDefinitions(request, indexes);
   const { slots } = selection;
   const selected = { store, manifest, slots, match: glob };
   await refuseOldCluster(cluster, { ...selected, keyspaces: chosen, definitions });
@@ -143,13 +146,58 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   for (const { name } of isReplacingAll(request) ? current : []) {
     if (!includesName(chosen, name) && (await hasObjects(cluster, name))) untouched.push(name);
   }
-  return { ...selection, steps, keyspaces, untouched, isContinuation, records, definitions };
+  const contents = { keyspaces, indexes, definitions };
+  return { ...selection, ...contents, steps, untouched, isContinuation, records };
 }
 
-function chooseDefinitions(request: RestoreRequest): Definitions | undefined {
-  const { into, isKeysOnly, keyspace, manifest, match } = request;
-  if (isKeysOnly || into !== undefined || match !== undefined) return undefined;
-  return manifest.definitions && selectDefinitions(manifest.definitions, keyspace?.name);
+/** A restore of some keys has only their indexes. */
+function chooseDefinitions(
+  request: RestoreRequest,
+  indexes: readonly SavedIndex[],
+): Definitions | undefined {
+  const { isKeysOnly, manifest } = request;
+  if (isKeysOnly || manifest.definitions === undefined) return undefined;
+  const { users, libraries, settings = {} } = manifest.definitions;
+  const isWhole = (request.into ?? request.keyspace ?? request.match) === undefined;
+  const others = isWhole ? { users, libraries, settings } : { users: [], libraries: [] };
+  return indexes.length === 0 ? others : { ...others, indexes: [...indexes] };
+}
+
+/** With a pattern, only the indexes that cover a matching key are chosen. */
+async function chooseIndexes(
+  selection: Selection,
+  chosen: readonly SavedKeyspace[],
+): Promise<SavedIndex[]> {
+  const { into, keyspace: only, manifest, match } = selection.request;
+  const { indexes = [], keyspaces = [] } = manifest.definitions ?? {};
+  const result: SavedIndex[] = [];
+  for (const { name, number } of keyspaces) {
+    // With --into, only the number still identifies the keyspace in the backup.
+    const target = chosen.find((each) => each.number === number);
+    if (target === undefined && (into ?? only) !== undefined) continue;
+    let own = indexes.filter(({ keyspace }) => keyspace === name);
+    if (match !== undefined) own = await filterCovering(selection, { number }, own);
+    result.push(...own.map((index) => ({ ...index, keyspace: target?.name ?? name })));
+  }
+  return result;
+}
+
+async function filterCovering(
+  selection: Selection,
+  saved: Pick<SavedKeyspace, 'number'>,
+  indexes: readonly SavedIndex[],
+): Promise<SavedIndex[]> {
+  if (indexes.length === 0) return [];
+  const unused = new Map(indexes.map((index) => [index, parseRecordedDefinition(index.words)]));
+  for await (const items of readSelectedKeys(selection, saved)) {
+    const live = items.filter((item) => countValues(item, Date.now()) > 0);
+    const keys = live.map(({ key }) => key.toString('latin1'));
+    for (const [index, definition] of unused) {
+      if (keys.some((key) => coversKey(definition, key))) unused.delete(index);
+    }
+    if (unused.size === 0) break;
+  }
+  return indexes.filter((index) => !unused.has(index));
 }
 
 /** Returns the keyspaces to restore under their names in the cluster, and what to define first. */

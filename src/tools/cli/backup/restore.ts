@@ -88,7 +88,7 @@ const ADVICE_ON_WITHHELD =
   'Clients may have deleted them since the interrupted restore began. To write them anyway, ' +
   'repeat the command with --missing, which brings back all deleted keys; --match selects some.';
 const ADVICE_ON_OMITTED =
-  'Remove the cause and repeat it with --missing. --replace overwrites users and libraries, ' +
+  'Remove the cause and repeat it with --missing. --replace overwrites definitions, ' +
   '--print-keyspaces shows the keyspaces to configure, and --keys-only ignores all of these.';
 
 interface RestoreFlags extends LocationFlags {
@@ -243,7 +243,7 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
 
 /** Restores the keyspaces, the keys and the other definitions, and prints each result. */
 async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
-  const { cluster, isDryRun, keyspace, manifest } = plan.request;
+  const { cluster, isDryRun } = plan.request;
   const print = (lines: readonly string[]) => {
     if (!flags.json) for (const line of lines) printData(`${line}\n`);
   };
@@ -251,19 +251,15 @@ async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
   print(created.map(describeRecreated));
   const keyspaces = await restoreKeys(plan, printNote);
   print(keyspaces.map((each) => formatRestored(each, flags)));
-  const saved = plan.definitions && manifest.definitions;
   if (isDryRun) {
     if (plan.definitions !== undefined) print(describeSaved(plan.definitions));
     print(['This was a dry run. Nothing was changed.']);
   }
-  const { toEnd } = plan.records;
-  if (isDryRun || saved === undefined) {
-    await cluster.endRestore(toEnd);
+  if (isDryRun || plan.definitions === undefined) {
+    await cluster.endRestore(plan.records.toEnd);
     return { created, keyspaces, omitted: [] };
   }
-  const existing = flags.replace ? 'replace' : flags.missing ? 'keep' : 'refuse';
-  const onlyKeyspace = keyspace?.name;
-  const definitions = await restoreDefinitions(cluster, saved, { existing, onlyKeyspace, toEnd });
+  const definitions = await restoreDefinitions(plan, plan.definitions);
   print(describeRestored(definitions));
   return { created, keyspaces, definitions, omitted: listOmitted(definitions) };
 }

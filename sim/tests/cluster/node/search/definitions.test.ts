@@ -3,11 +3,10 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../../../../../src/base/errors.ts';
-import { SEARCH_RELEASE } from '../../../../../src/base/release.ts';
+import { SCHEMA_RELEASE } from '../../../../../src/base/release.ts';
 import { withoutKeyspace } from '../../../../../src/cluster/topology/keyspace-steps.ts';
 import { findKeyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import type { ReplyError } from '../../../../cluster/redis-client.ts';
-import { PageScenario } from '../../../../scenarios/test-page-scenario.ts';
 import {
   beginSearch,
   CREATE,
@@ -50,6 +49,16 @@ test('FT.ALTER indexes the new field of the existing documents', async () => {
   await find('n3');
   equal(await scenario.send('n2', 'FT.ALTER', 'docs', 'SCHEMA', 'ADD', 'shape', 'TAG'), 'OK');
   deepEqual(await find('n3', '@shape:{round}'), ['doc:2']);
+});
+
+test('FT.ALTER reads its fields on their own, whatever their names', async () => {
+  const { scenario, find } = await beginSearch();
+  const alter = (line: string) => `FT.ALTER docs ${line}`.split(' ');
+  await scenario.send('n1', 'HSET', 'doc:2', 'weight', 3);
+  equal(await scenario.send('n1', ...alter('SKIPINITIALSCAN SCHEMA ADD title TEXT')), 'OK');
+  match(await scenario.errorOf('n1', ...alter('SCHEMA ADD NOSTEM SORTABLE')), /type .*`NOSTEM`/);
+  equal(await scenario.send('n2', ...alter('SCHEMA ADD weight NUMERIC')), 'OK');
+  deepEqual(await find('n3', '@weight:[1 5]'), ['doc:2']);
 });
 
 test('an index that is created again at once is not copied again, and misses nothing', async () => {
@@ -113,8 +122,8 @@ test('a node that has missed FT.ALTER does not call the new field unknown', asyn
 test('an unknown option of a change is refused by name', async () => {
   const { scenario } = await beginSearch();
   match(await scenario.errorOf('n1', 'FT.DROPINDEX', 'docs', 'FORCE'), /FORCE/);
-  const alter = 'FT.ALTER docs SKIPINITIALSCAN SCHEMA ADD shape TAG'.split(' ');
-  match(await scenario.errorOf('n1', ...alter), /SKIPINITIALSCAN/);
+  const alter = 'FT.ALTER docs SCHEMA REMOVE color TAG'.split(' ');
+  match(await scenario.errorOf('n1', ...alter), /REMOVE/);
 });
 
 test('after SWAPDB, an index covers the keys that its database has received', async () => {
@@ -150,14 +159,27 @@ test('a node that is cut off denies no index that it may have missed', async () 
   deepEqual(keysOf(await scenario.sendAll('n3', [queryOf('*', 'second')])), ['doc:1', 'doc:2']);
 });
 
-test('beside a release without indexes, FT.CREATE says what is missing', async () => {
-  const scenario = await PageScenario.begin(3, { release: SEARCH_RELEASE - 1 });
-  match(await scenario.errorOf('n1', ...CREATE), /0\.6\.0 on all nodes.*\[NOT_UPGRADED\]$/);
+test('what release 0.6.0 cannot read is refused until all nodes are upgraded', async () => {
+  const { scenario, find } = await beginSearch(3, { release: SCHEMA_RELEASE - 1 });
+  for (const line of [
+    'FT.ALIASADD shop docs',
+    'FT.ALIASUPDATE shop docs',
+    'FT.ALTER docs SCHEMA ADD sortable TAG',
+    'FT.ALTER docs SCHEMA ADD place GEO',
+    'FT.CREATE other SCHEMA place GEO',
+    'FT.CREATE other SCHEMA title TEXT SCHEMA ADD weight NUMERIC',
+  ]) {
+    match(await scenario.errorOf('n1', ...line.split(' ')), /0\.7\.0 on all.*\[NOT_UPGRADED\]$/);
+  }
   const write = ['HSET', 'doc:3', 'color', 'red'];
-  const reply = await scenario.sendAll('n1', [['MULTI'], write, CREATE, ['EXEC']]);
+  const addAlias = ['FT.ALIASADD', 'shop', 'docs'];
+  const reply = await scenario.sendAll('n1', [['MULTI'], write, addAlias, ['EXEC']]);
   match((reply as ReplyError).text, /^EXECABORT/);
-  equal(await scenario.send('n1', 'EXISTS', 'doc:3'), 0);
-  deepEqual(await scenario.send('n1', 'FT._LIST'), []);
+  deepEqual(await find('n2'), ['doc:1', 'doc:2']);
+  // After a NUMERIC field, release 0.6.0 also reads this name as a field.
+  equal(await scenario.send('n1', 'FT.ALTER', 'docs', 'SCHEMA', 'ADD', 'weight', 'NUMERIC'), 'OK');
+  const words = [...CREATE.slice(1), 'weight', 'NUMERIC'];
+  deepEqual(await scenario.send('n3', 'KV.INDEXES'), [[words, []]]);
 });
 
 test('the definitions of all indexes have a limit', async () => {

@@ -3,6 +3,7 @@
 
 import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
+import type { IndexRecord } from '../../../../cluster/topology/index-records.ts';
 import { databaseAt } from '../../../../dynamo/protocol/keyspace.ts';
 import { SearchError } from '../../../../parts/search/option-reader.ts';
 import type { SearchIndex } from '../../../../parts/search/search-index.ts';
@@ -25,6 +26,11 @@ export const INDEX_USE: RowTraits = {
   inTransaction: 'inspection',
   inScript: 'unsupported',
   wholeKeyspaces: 'selected',
+};
+export const INDEX_CHANGE: RowTraits = {
+  ...INDEX_USE,
+  order: 'barrier',
+  inTransaction: 'independent',
 };
 
 type SearchHandler = (call: ClientCall, search: SearchIndexes) => Promise<Reply>;
@@ -61,10 +67,20 @@ export async function openIndex(call: ClientCall, search: SearchIndexes): Promis
   return opened.index;
 }
 
+/** Returns the latest definitions in the caller's database. */
+export async function listRecords(call: ClientCall, search: SearchIndexes): Promise<IndexRecord[]> {
+  const database = databaseAt(call.store.keyspaces, call.keyspace);
+  return (await search.definitions.list()).filter((each) => each.database === database);
+}
+
 export function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {
   return { database: databaseAt(store.keyspaces, keyspace), name: toByteString(args[1] as Buffer) };
 }
 
 export function toByteString(word: Buffer): string {
   return word.toString('latin1');
+}
+
+export function toBuffer(byteString: string): Buffer {
+  return Buffer.from(byteString, 'latin1');
 }

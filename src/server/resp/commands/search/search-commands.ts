@@ -1,10 +1,12 @@
 // The commands of search: FT.CREATE, FT.SEARCH and their relatives. Any node answers for the whole
 // cluster, from its own copy of the index (cluster/node/search/).
 
-import { SEARCH_RELEASE } from '../../../../base/release.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
-import { databaseAt } from '../../../../dynamo/protocol/keyspace.ts';
-import { parseDefinition, parseRecordedDefinition } from '../../../../parts/search/definition.ts';
+import {
+  addFields,
+  parseDefinition,
+  parseRecordedDefinition,
+} from '../../../../parts/search/definition.ts';
 import { abbreviate, SearchError } from '../../../../parts/search/option-reader.ts';
 import type { SearchIndex } from '../../../../parts/search/search-index.ts';
 import { ARGUMENTS_MAX } from '../../../../parts/search/search-request.ts';
@@ -20,17 +22,22 @@ import {
 import {
   checkIndexRights,
   mayDeleteDocument,
+  mayUseIndex,
 } from '../../../../redis/commands/search/index-rights.ts';
 import { infoReply } from '../../../../redis/commands/search/search-replies.ts';
 import { inBatches, TimeSlices } from '../../../../redis/commands/time-slices.ts';
 import type { RowTraits } from '../../../../redis/commands/traits.ts';
 import { type ClientCall, serverCommands } from '../../../../redis/server-state/client-call.ts';
+import { ALIAS_ROWS } from './alias-commands.ts';
 import { runQuery } from './run-query.ts';
 import {
+  INDEX_CHANGE,
   INDEX_USE,
   indexNameOf,
+  listRecords,
   openIndex,
   type SearchRow,
+  toBuffer,
   toByteString,
   toServerRow,
   UNKNOWN_INDEX,
@@ -46,7 +53,6 @@ const NO_KEY_PERMISSION = error(
   'NOPERM this user has no permissions to delete one of the documents of the index',
 );
 
-const INDEX_CHANGE: RowTraits = { ...INDEX_USE, order: 'barrier', inTransaction: 'independent' };
 const INDEX_DROP: RowTraits = { ...INDEX_CHANGE, inTransaction: 'refused' };
 
 const ROWS: readonly SearchRow[] = [
@@ -54,7 +60,7 @@ const ROWS: readonly SearchRow[] = [
     name: 'ft.create',
     arity: -2,
     flags: 'write',
-    traits: { ...INDEX_CHANGE, release: SEARCH_RELEASE },
+    traits: INDEX_CHANGE,
     categories: '@write @slow @search',
     syntax: 'index [ON HASH | JSON] [PREFIX count prefix ...] SCHEMA field [AS name] type ...',
     summary: 'Defines an index on hashes or JSON documents for the whole cluster.',
@@ -66,7 +72,7 @@ const ROWS: readonly SearchRow[] = [
     flags: 'write',
     traits: INDEX_CHANGE,
     categories: '@write @slow @search',
-    syntax: 'index SCHEMA ADD field [AS name] type ...',
+    syntax: 'index [SKIPINITIALSCAN] SCHEMA ADD field [AS name] type ...',
     summary: 'Adds fields to an index, which is then built again.',
     run: alterIndex,
   },
@@ -122,6 +128,16 @@ const ROWS: readonly SearchRow[] = [
     summary: 'Lists the indexes of the database.',
     run: listIndexes,
   },
+  {
+    name: 'kv.indexes',
+    arity: 1,
+    flags: 'readonly',
+    traits: { ...INDEX_USE, inTransaction: 'independent', redisEquivalent: 'ft.info' },
+    categories: '@read @slow @search',
+    summary: 'Returns the arguments of FT.CREATE and the aliases of each index of the database.',
+    run: listDefinitions,
+  },
+  ...ALIAS_ROWS,
 ];
 
 export const SEARCH_COMMANDS = serverCommands('search', ROWS.map(toServerRow));
@@ -139,7 +155,9 @@ async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Rep
 
 async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const name = indexNameOf(call);
-  const [schema, add, ...fields] = call.args.slice(2).map(toByteString);
+  const args = call.args.slice(2).map(toByteString);
+  // In Redis, this option saves the work of reading the existing documents. Here they are read.
+  const [schema, add, ...fields] = args.slice(args[0]?.toUpperCase() === 'SKIPINITIALSCAN' ? 1 : 0);
   const action = `${schema} ${add}`;
   if (action.toUpperCase() !== 'SCHEMA ADD') {
     throw new SearchError(`ERR FT.ALTER supports only SCHEMA ADD, not ${abbreviate(action)}`);
@@ -147,9 +165,7 @@ async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Repl
   await search.definitions.update(name, (words) => {
     if (words === undefined) throw UNKNOWN_INDEX;
     checkIndexRights(call, parseRecordedDefinition(words));
-    const altered = [...words, ...fields];
-    parseRecordedDefinition(altered);
-    return altered;
+    return addFields(words, fields);
   });
   search.build(name);
   return OK;
@@ -200,11 +216,14 @@ async function describeIndex(call: ClientCall, search: SearchIndexes): Promise<R
 }
 
 async function listIndexes(call: ClientCall, search: SearchIndexes): Promise<Reply> {
-  const database = databaseAt(call.store.keyspaces, call.keyspace);
-  const records = (await search.definitions.list()).filter((each) => each.database === database);
+  const records = await listRecords(call, search);
   return { kind: 'set', items: records.map(({ words }) => lineWithBytes('simple', words[0]!)) };
 }
 
-function toBuffer(byteString: string): Buffer {
-  return Buffer.from(byteString, 'latin1');
+/** An index that the caller may not use is null, so that an export knows that it lacks an index. */
+async function listDefinitions(call: ClientCall, search: SearchIndexes): Promise<Reply> {
+  return (await listRecords(call, search)).map(({ aliases = [], words }) => {
+    if (!mayUseIndex(call, parseRecordedDefinition(words))) return null;
+    return [words.map(toBuffer), aliases.map(toBuffer)];
+  });
 }
