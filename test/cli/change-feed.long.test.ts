@@ -147,7 +147,6 @@ test('the consumers of the change feed', { ...requires('redis8'), timeout: 600_0
     ]);
     deepEqual([...new Set(stdout.match(/"key":"[^"]*"/g))], ['"key":"e:1"'], stderr);
     match(stderr, /may read only some keys of keyspace default/);
-    match(stderr, /may have search indexes, but FT._LIST has failed/);
   });
 
   await t.test(
@@ -200,15 +199,19 @@ test('the consumers of the change feed', { ...requires('redis8'), timeout: 600_0
     });
   });
 
-  await t.test('both ends of a mirror name the indexes that it lacks', async (t) => {
-    await run('SELECT 4', 'FT.CREATE bikes SCHEMA color TAG', 'HSET bike color red', 'SELECT 0');
+  await t.test('a mirror copies the indexes and their aliases', async (t) => {
+    await run('SELECT 4', 'FT.CREATE bikes SCHEMA color TAG', 'FT.ALIASADD shop bikes');
+    await run('HSET bike color red', 'SELECT 0');
     const from = ['--url', `${first.url}/4`, '--until-caught-up'];
     const { exporter, importer } = startPipe(t, from, ['--url', `${second.url}/5`]);
     for (const { code, stderr } of [await exporter.result, await importer.result]) {
       equal(code, 0, stderr);
-      match(stderr, /Keyspace 4 has search indexes \(bikes\).*run FT.CREATE on the target/);
-      doesNotMatch(stderr, /only some keys/);
+      doesNotMatch(stderr, /warning/);
     }
+    const copy = await second.connect();
+    t.after(() => copy.close());
+    await copy.send('SELECT', 5);
+    equal(String(await copy.send('FT.SEARCH', 'shop', '@color:{red}', 'NOCONTENT')), '1,bike');
   });
 
   await t.test('the example keeps a SQLite table in step through a kill', async (t) => {

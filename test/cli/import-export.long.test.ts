@@ -378,18 +378,18 @@ describe('an export', () => {
     deepEqual(unpacked.trimEnd().split('\n').toSorted(), lines);
   });
 
-  it('names the indexes that it lacks, and warns a user who is confined to keyspaces', async () => {
+  it('warns a user who is confined to keyspaces, or may not list indexes', async () => {
     doesNotMatch((await kvorum('export', '--no-snapshot')).stderr, /warning/);
-    equal(await connection.send('FT.CREATE', 'bikes', 'SCHEMA', 'color', 'TAG'), 'OK');
-    const { stdout, stderr, code } = await kvorum('export', path('indexed.jsonl'), '--json');
-    deepEqual([code, JSON.parse(stdout).omittedIndexes], [0, { default: ['bikes'] }]);
-    match(stderr, /Keyspace default has search indexes \(bikes\).*run FT.CREATE on the target/);
-    await connection.send('ACL', 'SETUSER', 'tenant', ...'on >x db=0 ~* +@all -@admin'.split(' '));
+    await connection.send(
+      'ACL',
+      'SETUSER',
+      'tenant',
+      ...'on >x db=0 ~* +@all -@admin -@search'.split(' '),
+    );
     const url = `redis://tenant:x@${cluster.nodes[0]?.address}`;
     const confined = await runKvorum(['export', '--url', url]);
     match(confined.stderr, /may lack keyspaces other than default, because its user may not read/);
-    match(confined.stderr, /may have search indexes, but FT._LIST has failed/);
-    equal(await connection.send('FT.DROPINDEX', 'bikes'), 'OK');
+    match(confined.stderr, /may have search indexes, but listing them has failed/);
     equal(await connection.send('ACL', 'DELUSER', 'tenant'), 1);
   });
 

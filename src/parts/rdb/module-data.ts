@@ -17,7 +17,14 @@ import { printInSteps } from '../datatypes/json/printer.ts';
 import { JsonError } from '../datatypes/json/value.ts';
 import type { Steps } from '../datatypes/steps.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
-import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';
+import {
+  encodeLength,
+  encodeString,
+  readLength,
+  readLength64,
+  readString,
+  skipString,
+} from './rdb-string.ts';
 import type { Conversion, Obstacle, ValueInput } from './value-input.ts';
 
 /** In Redis' format this opcode precedes the type of a key that has metadata. */
@@ -25,6 +32,8 @@ export const KEY_METADATA = 243;
 
 const TAG = { end: 0, signed: 1, unsigned: 2, float: 3, double: 4, string: 5 } as const;
 const CLASS_BYTES = 4;
+/** What a field takes in memory, in addition to its text. */
+const FIELD_OVERHEAD_BYTES = 8;
 const MODULE_TYPE = 7;
 const NAME_CHARACTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 
@@ -95,6 +104,36 @@ export function* encodeModuleValue(type: SingleValueType, value: Buffer): Genera
   yield encodeLength(TAG.end);
 }
 
+/** A number, or a string with one character for each byte. */
+export type ModuleField = number | string;
+
+/** Reads the fields of a module. If they take more than `bytesMax`, it returns undefined. */
+export function* readModuleFields(
+  input: ByteInput,
+  bytesMax: number,
+): Reading<ModuleField[] | undefined> {
+  const fields: ModuleField[] = [];
+  for (let bytesLeft = bytesMax; bytesLeft > 0; bytesLeft -= FIELD_OVERHEAD_BYTES) {
+    const tag = yield* readLength(input);
+    if (tag === TAG.end) return fields;
+    if (tag === TAG.signed || tag === TAG.unsigned) fields.push(yield* readLength(input));
+    else if (tag === TAG.float) fields.push((yield* input.take(4)).readFloatLE());
+    else if (tag === TAG.double) fields.push((yield* input.take(8)).readDoubleLE());
+    else if (tag === TAG.string) {
+      const text = yield* readString(input, bytesLeft);
+      if (text === undefined) break;
+      fields.push(text.toString('latin1'));
+      bytesLeft -= text.length;
+    } else throw unknownTagError(tag);
+  }
+  yield* skipModuleFields(input);
+  return undefined;
+}
+
+function unknownTagError(tag: number): Error {
+  return badBytes(`module data has a field with the unknown tag ${tag}`);
+}
+
 /** Skips the fields of a module and returns whether any of them was a string. */
 export function* skipModuleFields(input: ByteInput): Reading<boolean> {
   let hasString = false;
@@ -105,7 +144,7 @@ export function* skipModuleFields(input: ByteInput): Reading<boolean> {
     else if (tag === TAG.float) yield* input.skip(4);
     else if (tag === TAG.double) yield* input.skip(8);
     else if (tag === TAG.string) yield* skipString(input);
-    else throw badBytes(`module data has a field with the unknown tag ${tag}`);
+    else throw unknownTagError(tag);
     hasString ||= tag === TAG.string;
   }
 }

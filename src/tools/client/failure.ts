@@ -39,6 +39,11 @@ export function isWrongType(error: unknown): error is KvorumError {
   return hasCode(error, 'BAD_OPTION') && error.message.startsWith('WRONGTYPE');
 }
 
+/** Whether an error is the reply of a server that lacks the command. */
+export function isUnknownCommand(error: unknown): boolean {
+  return hasCode(error, 'BAD_OPTION') && error.message.startsWith('unknown command');
+}
+
 /**
  * Classifies an error reply. A script may return any error after it has written, so with
  * `isScript` only the exact forms of the node's own rejections count as transient.

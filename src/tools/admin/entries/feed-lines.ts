@@ -9,10 +9,9 @@
 
 import { escapeControls } from '../../../base/byte-text.ts';
 import { badOption } from '../../../base/errors.ts';
-import type { JsonBytes } from '../../../server/api/feed.ts';
 import { parseBytes, parseEntry, parseJson, parseKeyspace } from './json-entries.ts';
 import type { RawJsonObject } from './json-splitter.ts';
-import { describeOmittedIndexes } from './omitted-indexes.ts';
+import { type FoundIndex, type JsonIndex, parseJsonIndex } from './moved-index.ts';
 
 export interface FeedHeader {
   readonly consumer: string;
@@ -27,8 +26,8 @@ export interface FeedHeader {
   readonly keysOnly?: boolean | undefined;
   /** Whether the user may read only some keys, so that the feed lacks the others. */
   readonly isConfined?: boolean | undefined;
-  /** The names of the search indexes of the keyspace, if it has any and the user may list them. */
-  readonly indexes?: readonly JsonBytes[] | undefined;
+  /** The search indexes when the run began. Undefined if they are unknown or not wanted. */
+  readonly indexes?: readonly JsonIndex[] | undefined;
   /** Undefined if nobody saves the cursor. */
   readonly savedBy?: 'export' | 'reader' | undefined;
   /** The cursor from which the lines continue. */
@@ -58,16 +57,19 @@ export function parseHeader({ json }: RawJsonObject, where: string): FeedHeader 
   throw badOption(why, 'Give --follow to both commands, or to neither.');
 }
 
-/** Returns a note for each part of the keyspace that the feed lacks. Throws BAD_OPTION. */
-export function describeOmissions({ keyspace, isConfined, indexes = [] }: FeedHeader): string[] {
+/** Throws BAD_OPTION. */
+export function parseHeaderIndexes({ indexes = [] }: FeedHeader, where: string): FoundIndex[] {
+  return indexes.map((index) => parseJsonIndex(index, where));
+}
+
+/** Returns a note for each part of the keyspace that the feed lacks. */
+export function describeOmissions({ keyspace, isConfined }: FeedHeader): string[] {
+  if (!isConfined) return [];
   const place = escapeControls(keyspace);
-  const names = indexes.map((name) => parseBytes(name, 'the name of an index'));
-  const notes = names.length > 0 ? [describeOmittedIndexes(`Keyspace ${place}`, names)] : [];
-  if (!isConfined) return notes;
-  const hiddenKeys =
+  return [
     `The user of the export may read only some keys of keyspace ${place}. The other keys are ` +
-    'left out: for a complete copy, allow ~* and start without a cursor.';
-  return [...notes, hiddenKeys];
+      'left out: for a complete copy, allow ~* and start without a cursor.',
+  ];
 }
 
 /** Parses a line after the header. Throws BAD_OPTION. */

@@ -3,6 +3,7 @@
 
 import type { SourceItem } from './entry.ts';
 import { excerpt, Omissions } from './omissions.ts';
+import { SourceIndexes } from './source-indexes.ts';
 import { StagingArea } from './staging-area.ts';
 
 /**
@@ -24,6 +25,7 @@ export class SourceContent {
   /** The name of the source in messages. */
   name = '';
   readonly keys = new StagingArea();
+  readonly indexes = new SourceIndexes();
   /** Items other than keys that cannot be imported. */
   readonly omissions = new Omissions();
   /** Remarks for the user that do not change the exit code. */

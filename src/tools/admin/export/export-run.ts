@@ -9,16 +9,20 @@ import { ClusterCopies } from '../backup/cluster-copies.ts';
 import { ClusterSnapshot } from '../backup/cluster-snapshot.ts';
 import type { CollectionPiece, Entry } from '../entries/entry.ts';
 import { formatEntryLine } from '../entries/json-entries.ts';
+import { toJsonIndex } from '../entries/moved-index.ts';
 import type { HttpFlags } from '../http-request.ts';
 import { type ListedKeyspace, listKeyspaces } from '../listed-keyspaces.ts';
 import type { Progress } from '../progress.ts';
 import { readKeyspace } from './cluster-reader.ts';
-import { findOmittedIndexes, mayReadAllKeys } from './export-omissions.ts';
+import { mayReadAllKeys } from './export-omissions.ts';
 import type { ExportOutput } from './export-output.ts';
+import { readExportedIndexes } from './exported-indexes.ts';
 import { readSnapshotEntries } from './snapshot-entries.ts';
 
 /** The lines are written as soon as they have this many characters. */
 const WRITE_LENGTH = 1024 * 1024;
+/** Listing indexes needs most voters. An export does not, so it waits only this long. */
+const LISTING_MS_MAX = 5_000;
 
 export interface ExportRequest {
   readonly http: HttpFlags;
@@ -27,6 +31,7 @@ export interface ExportRequest {
   readonly keyspace: string | undefined;
   /** False to read key by key, even if the cluster could take a snapshot. */
   readonly wantsSnapshot: boolean;
+  readonly wantsIndexes: boolean;
   readonly output: ExportOutput;
   readonly progress: Progress;
 }
@@ -35,8 +40,7 @@ export interface ExportReport {
   readonly keys: number;
   /** The time of the snapshot, in ISO 8601; undefined if the keys were read one by one. */
   readonly snapshotAt: string | undefined;
-  /** The names of the search indexes in each keyspace. The export lacks their definitions. */
-  readonly omittedIndexes: ReadonlyMap<string, readonly Buffer[]>;
+  readonly indexes: number;
   readonly notes: ReadonlySet<string>;
 }
 
@@ -66,9 +70,23 @@ export class ExportRun {
     const names = listed.map(({ name }) => name);
     // The user of a snapshot is an administrator of all keyspaces.
     if (snapshot === undefined) await this.#noteHiddenKeyspaces(names);
-    const indexes = await findOmittedIndexes(this.#request.redis, names);
-    for (const note of indexes.notes) this.#notes.add(`warning: ${note}`);
-    return { keys: this.#keys, snapshotAt, omittedIndexes: indexes.byKeyspace, notes: this.#notes };
+    const indexes = this.#request.wantsIndexes ? await this.#writeIndexes(names) : 0;
+    return { keys: this.#keys, snapshotAt, indexes, notes: this.#notes };
+  }
+
+  /** Returns the number of indexes. */
+  async #writeIndexes(keyspaces: readonly string[]): Promise<number> {
+    const { output, redis } = this.#request;
+    const timeoutMs = Math.min(redis.timeoutMs, LISTING_MS_MAX);
+    const warn = (text: string) => this.#notes.add(`warning: ${text}`);
+    const listings = keyspaces.map(async (keyspace) => {
+      const cluster = new Cluster({ ...redis, keyspace, timeoutMs });
+      const indexes = await readExportedIndexes(cluster, warn).finally(() => cluster.close());
+      return (indexes ?? []).map((index) => JSON.stringify({ keyspace, ...toJsonIndex(index) }));
+    });
+    const lines = (await Promise.all(listings)).flat();
+    if (lines.length > 0) await output.write(`${lines.join('\n')}\n`);
+    return lines.length;
   }
 
   /** A forbidden key fails the export, but a forbidden keyspace is not even listed. */

@@ -4,14 +4,16 @@ import { hash, randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { basename, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
+import { toByteString } from '../../../base/byte-text.ts';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { errnoOf } from '../../../base/host/disk/node-disk-file.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
+import { parseRecordedDefinition } from '../../../parts/search/definition.ts';
 import { readCursorFile } from '../../admin/entries/cursor-file.ts';
 import { describeOmissions, type FeedHeader } from '../../admin/entries/feed-lines.ts';
-import { toJsonBytes } from '../../admin/entries/json-entries.ts';
-import { describeUnlistedIndexes } from '../../admin/entries/omitted-indexes.ts';
-import { listIndexes, mayReadAllKeys } from '../../admin/export/export-omissions.ts';
+import { type MovedIndex, toJsonIndex } from '../../admin/entries/moved-index.ts';
+import { mayReadAllKeys } from '../../admin/export/export-omissions.ts';
+import { readExportedIndexes } from '../../admin/export/exported-indexes.ts';
 import { exportFeed } from '../../admin/export/feed-export.ts';
 import { FeedOutput } from '../../admin/export/feed-output.ts';
 import { ProxiedCluster } from '../../admin/export/proxied-cluster.ts';
@@ -38,6 +40,8 @@ export interface FollowFlags extends KeyFlags {
   readonly keysOnly?: boolean;
   readonly retention?: string;
   readonly untilCaughtUp?: boolean;
+  /** False with --no-indexes. */
+  readonly indexes?: boolean;
 }
 
 /** Nobody resumes an export without a cursor file, so its consumer expires soon after a kill. */
@@ -106,7 +110,8 @@ async function follow(file: string | undefined, flags: FollowFlags): Promise<voi
       awaitsCutover: await hasFence(cluster),
       prefix: flags.prefix,
       keysOnly: flags.keysOnly,
-      ...(await findOmissions(cluster)),
+      isConfined: (await mayReadAllKeys(cluster, cluster.options.keyspace)) ? undefined : true,
+      indexes: await listIndexes(cluster, flags),
       savedBy: flags.cursor ? 'export' : flags.resumeFrom ? 'reader' : undefined,
       cursor: options.cursor,
     };
@@ -198,17 +203,19 @@ async function describeSource(cluster: Cluster | ProxiedCluster, flags: FollowFl
   return { cluster: String(uuid), keyspace: own?.name ?? keyspace, database: own?.number };
 }
 
-async function findOmissions(
+/** Returns the indexes that can cover a key of the feed. */
+async function listIndexes(
   cluster: Cluster | ProxiedCluster,
-): Promise<Pick<FeedHeader, 'isConfined' | 'indexes'>> {
-  const { keyspace } = cluster.options;
-  const isConfined = (await mayReadAllKeys(cluster, keyspace)) ? undefined : true;
-  const names = await listIndexes(cluster);
-  if (names instanceof KvorumError) {
-    printNote(`warning: ${describeUnlistedIndexes(`Keyspace ${keyspace}`, names.message)}`);
-    return { isConfined };
-  }
-  return { isConfined, indexes: names.length > 0 ? names.map(toJsonBytes) : undefined };
+  flags: FollowFlags,
+): Promise<FeedHeader['indexes']> {
+  if (flags.indexes === false || flags.keysOnly) return undefined;
+  const wanted = toByteString(flags.prefix ?? '');
+  const overlaps = ({ words }: MovedIndex) => {
+    const { prefixes } = parseRecordedDefinition(words);
+    return prefixes.some((prefix) => prefix.startsWith(wanted) || wanted.startsWith(prefix));
+  };
+  const indexes = await readExportedIndexes(cluster, (text) => printNote(`warning: ${text}`));
+  return indexes?.filter(overlaps).map(toJsonIndex);
 }
 
 /** Returns undefined if the user may not read the fence of an import. */

@@ -4,7 +4,6 @@
 import type { Command } from 'commander';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
 import { repeatIfSnapshotLost } from '../../admin/backup/cluster-snapshot.ts';
-import { toJsonBytes } from '../../admin/entries/json-entries.ts';
 import { ExportOutput } from '../../admin/export/export-output.ts';
 import { type ExportReport, ExportRun } from '../../admin/export/export-run.ts';
 import { resolveRedisUrl } from '../../admin/http-request.ts';
@@ -28,9 +27,9 @@ Examples:
   $ kvorum export --follow --prefix user: --cursor users.cursor changes.jsonl
 
 An export is a snapshot: the keys as they were at one moment. That needs a user with @admin.
-Each line is a key, or a piece of a large collection: docs/guides/migration.md describes it.
+Each line is a key, a piece of a large collection, or an index: docs/guides/migration.md.
 Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
-An export has keys only. kvorum backup also keeps users, functions, indexes and keyspaces.
+An export has keys and search indexes. kvorum backup also keeps users, functions and keyspaces.
 --follow takes no snapshot, and may skip versions of a key: docs/guides/change-feed.md.
 KVORUM_URL is the default for --url.`;
 
@@ -43,6 +42,7 @@ export function defineExport(command: Command): void {
   addKeyOptions(command, '30s')
     .argument('[file]', 'output file (default: standard output)')
     .option('--no-snapshot', 'pause no writes; the copy may then have parts of transactions')
+    .option('--no-indexes', 'leave out the definitions of search indexes')
     .addHelpText('after', HELP)
     .action(async (file: string | undefined, flags: ExportFlags) => {
       if (flags.follow) return await runFollowingExport(file, flags);
@@ -69,7 +69,7 @@ export function defineExport(command: Command): void {
           return await exportTo(output, flags, progress);
         };
         const running = output.isRepeatable ? repeatIfSnapshotLost(attempt) : attempt(false);
-        const { keys, notes, omittedIndexes, snapshotAt } = await running;
+        const { indexes, keys, notes, snapshotAt } = await running;
         const { seconds } = progress;
         for (const note of notes) printNote(note);
         // An import rejects an empty file, because a failed copy leaves such a file.
@@ -77,7 +77,7 @@ export function defineExport(command: Command): void {
         await output.end();
         await withOutputFiles(paths, () => output.publish());
         if (flags.json && file !== undefined && file !== '-')
-          printJson({ file, keys, seconds, snapshotAt, omittedIndexes: toJson(omittedIndexes) });
+          printJson({ file, keys, seconds, snapshotAt, ...(indexes > 0 && { indexes }) });
         else printNote(`${formatKeyCount(keys)} in ${formatSeconds(seconds)}`);
       } catch (error) {
         await output.discard();
@@ -87,14 +87,6 @@ export function defineExport(command: Command): void {
       }
     });
   addFollowOptions(command);
-}
-
-/** Returns undefined if there is no index. */
-function toJson(indexes: ExportReport['omittedIndexes']) {
-  if (indexes.size === 0) return undefined;
-  return Object.fromEntries(
-    Array.from(indexes, ([keyspace, names]) => [keyspace, names.map(toJsonBytes)]),
-  );
 }
 
 async function exportTo(
@@ -107,5 +99,7 @@ async function exportTo(
   // The path of the URL may name the keyspace.
   const http = { ...flags, url: new URL('/', await resolveRedisUrl(flags)).href };
   const wantsSnapshot = flags.snapshot !== false;
-  return await new ExportRun({ http, redis, keyspace, wantsSnapshot, output, progress }).run();
+  const wantsIndexes = flags.indexes !== false;
+  const request = { http, redis, keyspace, wantsSnapshot, wantsIndexes, output, progress };
+  return await new ExportRun(request).run();
 }

@@ -17,6 +17,7 @@ const DESCRIPTIONS = {
   expiry: 'has another expiry',
   unsupported: 'cannot be stored',
   library: 'is missing or has other code',
+  index: 'is missing, or has another definition or lacks an alias',
 } as const;
 
 interface Listed {
@@ -64,5 +65,6 @@ export async function runCheck(
 
 function formatDifference({ keyspace, key, difference }: Listed): string {
   const place = difference === 'library' ? 'function library' : `keyspace ${keyspace}:`;
-  return `  ${place} ${printable(key)} ${DESCRIPTIONS[difference]}`;
+  const name = `${difference === 'index' ? 'the index ' : ''}${printable(key)}`;
+  return `  ${place} ${name} ${DESCRIPTIONS[difference]}`;
 }

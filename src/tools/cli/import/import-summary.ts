@@ -1,9 +1,12 @@
 // Prints the result of an import, as text or as JSON.
 
+import { printable } from '../../../base/byte-text.ts';
+import { isMovable, type PlacedIndex } from '../../admin/entries/moved-index.ts';
 import type { SourceContent } from '../../admin/entries/source-content.ts';
 import type { ImportPlan } from '../../admin/import/target/import-plan.ts';
 import type { ImportReport } from '../../admin/import/target/import-report.ts';
 import type { Surplus } from '../../admin/import/target/surplus-keys.ts';
+import { describeOutcome, type IndexOutcome } from '../../admin/import/target/target-indexes.ts';
 import { formatInteger, formatKeyCount, formatSeconds } from '../../admin/progress.ts';
 import { printData, printJson } from '../terminal/output.ts';
 
@@ -29,15 +32,18 @@ export interface Summary {
 export interface Result {
   readonly report: ImportReport;
   readonly libraries: readonly string[];
+  readonly indexes: readonly IndexOutcome[];
   readonly seconds: number;
 }
 
-export function printResult(summary: Summary, { report, libraries, seconds }: Result): void {
+export function printResult(summary: Summary, result: Result): void {
+  const { report, libraries, indexes, seconds } = result;
   const { content, surplus, isMirror } = summary;
   if (summary.isJson) {
     printJson({
       ...report.counts,
       functions: libraries.length,
+      ...(indexes.length > 0 && { indexes }),
       leftOut: { ...report.skipped.counts(), ...content.omissions.counts() },
       ...(surplus && { [isMirror ? 'deleted' : 'remaining']: surplus.keys.count }),
       seconds: Number(seconds.toFixed(3)),
@@ -51,12 +57,14 @@ export function printResult(summary: Summary, { report, libraries, seconds }: Re
   }
   lines.push(...report.skipped.lines().map((line) => `    ${line}`));
   if (libraries.length > 0) lines.push(`Function libraries: ${libraries.join(', ')}`);
+  lines.push(...indexLines(indexes));
   lines.push(...section('Not imported:', content.omissions.lines()));
   lines.push(...surplusLines(summary, isMirror ? 'Deleted' : 'Remaining'));
   printData(`${lines.join('\n')}\n`);
 }
 
-export function printDryRun(summary: Summary): void {
+export function printDryRun(summary: Summary, sourceIndexes: readonly PlacedIndex[]): void {
+  const indexes = sourceIndexes.map(predictOutcome);
   const { content, plan, surplus, isMirror } = summary;
   const libraries = [...content.libraries.keys()];
   if (summary.isJson) {
@@ -68,6 +76,7 @@ export function printDryRun(summary: Summary): void {
         ...content.omissions.counts(),
       },
       functions: libraries.length,
+      ...(indexes.length > 0 && { indexes }),
       ...(surplus && { [isMirror ? 'deleted' : 'remaining']: surplus.keys.count }),
     });
     return;
@@ -84,8 +93,28 @@ export function printDryRun(summary: Summary): void {
   ];
   if (omitted.length > 0) lines.push(`  cannot be stored: ${omitted.join(', ')}`);
   if (libraries.length > 0) lines.push(`Function libraries: ${libraries.join(', ')}`);
+  lines.push(...indexLines(indexes));
   lines.push(...surplusLines(summary, isMirror ? 'Would be deleted' : 'Would remain'));
   printData(`${lines.join('\n')}\n`);
+}
+
+/** A dry run does not compare an index with the target. */
+function predictOutcome(index: PlacedIndex): IndexOutcome {
+  const subject = { keyspace: index.keyspace, kind: 'index', name: printable(index.name) } as const;
+  if (isMovable(index)) return { ...subject, result: 'written' };
+  return { ...subject, result: 'skipped', reason: index.obstacle };
+}
+
+function indexLines(outcomes: readonly IndexOutcome[]): string[] {
+  const listNames = (title: string, wanted: IndexOutcome['kind']) => {
+    const arrived = outcomes.filter(({ kind, result }) => kind === wanted && result !== 'skipped');
+    return arrived.length === 0 ? [] : [`${title}: ${arrived.map(({ name }) => name).join(', ')}`];
+  };
+  return [
+    ...listNames('Search indexes', 'index'),
+    ...listNames('Aliases', 'alias'),
+    ...outcomes.flatMap((outcome) => describeOutcome(outcome) ?? []),
+  ];
 }
 
 function surplusLines({ plan, surplus, isMirror }: Summary, label: string): string[] {

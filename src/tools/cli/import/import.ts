@@ -7,6 +7,7 @@ import { type Command, Option } from 'commander';
 import { badOption } from '../../../base/errors.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
 import { ClusterCopies } from '../../admin/backup/cluster-copies.ts';
+import type { PlacedIndex } from '../../admin/entries/moved-index.ts';
 import { SourceContent } from '../../admin/entries/source-content.ts';
 import { readFileSource } from '../../admin/import/files/file-source.ts';
 import { type LiveSource, resolveAddress } from '../../admin/import/follow/source-primaries.ts';
@@ -18,6 +19,7 @@ import { KeyImport } from '../../admin/import/target/key-import.ts';
 import { KeyspaceLoads } from '../../admin/import/target/keyspace-loads.ts';
 import { writeLibraries } from '../../admin/import/target/library-writer.ts';
 import { findSurplusKeys, type Surplus } from '../../admin/import/target/surplus-keys.ts';
+import { writeIndexes } from '../../admin/import/target/target-indexes.ts';
 import { formatInteger, Progress } from '../../admin/progress.ts';
 import { addKeyOptions, resolveDestination } from '../keys/key-command.ts';
 import { EXIT, exitBySignal } from '../terminal/exit-code.ts';
@@ -72,6 +74,8 @@ interface Job {
   readonly target: ImportTarget;
   readonly loads: KeyspaceLoads;
   readonly plan: ImportPlan;
+  /** The indexes of the source, each with the keyspace of the target. */
+  readonly indexes: readonly PlacedIndex[];
   readonly flags: ImportFlags;
   readonly overwrites: boolean;
 }
@@ -157,10 +161,14 @@ async function importOnce(from: string, server: LiveSource | undefined, flags: I
     if (content.gap !== undefined) printNote(`${content.name} may be incomplete: ${content.gap}.`);
     const compares = overwrites || flags.check === true;
     const plan = await ImportPlan.make(content, target, { keyspace, compares });
+    const indexes = content.indexes.list().map((index) => {
+      return { ...index, keyspace: keyspace ?? index.keyspace };
+    });
     if (flags.check) {
       const coversAllDatabases = server !== undefined && !(keyspace ?? content.database);
       const readAgain = server && readServer.bind(undefined, server);
-      return await runCheck({ content, plan, target, coversAllDatabases, readAgain }, flags);
+      const check = { content, plan, target, indexes, coversAllDatabases, readAgain };
+      return await runCheck(check, flags);
     }
     await plan.findPartialKeys(content, target);
     if (flags.skipUnsupported !== true) plan.refuseOmissions(content);
@@ -170,10 +178,10 @@ async function importOnce(from: string, server: LiveSource | undefined, flags: I
     if (content.truncatedTail !== undefined) {
       content.omissions.add('truncated command or transaction', content.truncatedTail);
     }
-    const job = { content, target, loads, plan, flags, overwrites };
+    const job = { content, target, loads, plan, indexes, flags, overwrites };
     if (flags.dryRun !== true) return await write(job);
     const surplus = await compare(job);
-    printDryRun({ content, plan, surplus, isMirror, isJson: flags.json === true });
+    printDryRun({ content, plan, surplus, isMirror, isJson: flags.json === true }, indexes);
   } finally {
     await Promise.all([loads.endAll(), target.close()]);
     content.keys.close();
@@ -231,12 +239,14 @@ async function write(job: Job): Promise<void> {
     const { omissions } = content;
     const libraries = await writeLibraries(content.libraries, target, { overwrites, omissions });
     const surplus = await compare(job, { report, emptyKeyspaces });
+    const indexes = await writeIndexes(job.indexes, target, { overwrites });
     report.flush();
     const style = { isMirror: flags.mirror === true, isJson: flags.json === true };
-    const result = { report, libraries, seconds: progress.seconds };
+    const result = { report, libraries, indexes, seconds: progress.seconds };
     printResult({ content, plan, surplus, ...style }, result);
     const isPartial = report.counts.kept + report.counts.skipped + omissions.count > 0;
-    if (isPartial) process.exitCode = EXIT.partial;
+    const lacksIndex = indexes.some(({ result }) => result === 'skipped');
+    if (isPartial || lacksIndex) process.exitCode = EXIT.partial;
   } finally {
     ignoreSignals();
     report.close();

@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isEntry } from '../../entries/entry.ts';
+import { type PlacedIndex, toBuffer } from '../../entries/moved-index.ts';
 import { scanPages } from '../../entries/scan-pages.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import { isOwnKey, readFence } from '../follow/fenced-target.ts';
@@ -12,6 +13,7 @@ import type { NamedKey } from '../live/redis-source.ts';
 import type { ImportPlan } from '../target/import-plan.ts';
 import type { ImportTarget } from '../target/import-target.ts';
 import { readLibrary } from '../target/library-writer.ts';
+import { TargetIndexes } from '../target/target-indexes.ts';
 import { type ComparedKey, Comparison, type Difference } from './comparison.ts';
 
 const PAGE_MAX = { keys: 256, bytes: 8 * 1024 * 1024 } as const;
@@ -24,13 +26,15 @@ export interface CheckOptions {
   readonly content: SourceContent;
   readonly plan: ImportPlan;
   readonly target: ImportTarget;
+  /** The indexes of the source, each with the keyspace of the target. */
+  readonly indexes: readonly PlacedIndex[];
   /** Whether each database of a server belongs in the keyspace with its number. */
   readonly coversAllDatabases: boolean;
   /** Reads some keys of a live source again; undefined for a file. */
   readonly readAgain:
     | ((into: SourceContent, keys: readonly NamedKey[]) => Promise<void>)
     | undefined;
-  onDifference(keyspace: string, key: Buffer, difference: Difference | 'library'): void;
+  onDifference(keyspace: string, key: Buffer, difference: Difference | 'library' | 'index'): void;
   onProgress(keys: number): void;
 }
 
@@ -62,6 +66,12 @@ export async function checkImport(options: CheckOptions): Promise<{ isFollowed: 
   for (const [name, code] of content.libraries) {
     const actual = await readLibrary(target, name);
     if (!actual?.equals(code)) onDifference('', Buffer.from(name), 'library');
+  }
+  for (const [keyspace, own] of Map.groupBy(options.indexes, (index) => index.keyspace)) {
+    const indexes = new TargetIndexes(target, { keyspace, overwrites: false });
+    for (const index of own) {
+      if (!(await indexes.has(index))) onDifference(keyspace, toBuffer(index.name), 'index');
+    }
   }
   return { isFollowed };
 }

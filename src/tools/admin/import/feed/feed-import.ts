@@ -9,10 +9,12 @@ import {
   type FeedLine,
   parseFeedLine,
   parseHeader,
+  parseHeaderIndexes,
 } from '../../entries/feed-lines.ts';
 import { JsonSplitter } from '../../entries/json-splitter.ts';
 import { excerpt } from '../../entries/omissions.ts';
 import type { ImportTarget } from '../target/import-target.ts';
+import { describeOutcome, writeIndexes } from '../target/target-indexes.ts';
 import { ChangeWriter, type ChangeWriterOptions } from './change-writer.ts';
 import { FeedTarget } from './feed-target.ts';
 
@@ -22,7 +24,7 @@ export interface FeedImportOptions extends ChangeWriterOptions {
   readonly cursorFile: string | undefined;
   /** Whether keys that this import has not written may be deleted. */
   readonly isMirror: boolean;
-  /** Is told what the export has left out. */
+  /** Is told what is left out, and which indexes are replaced. */
   readonly onNote: (text: string) => void;
 }
 
@@ -93,6 +95,10 @@ async function beginRun(header: FeedHeader, options: FeedImportOptions): Promise
     }
   }
   for (const note of describeOmissions(header)) options.onNote(note);
+  const indexes = parseHeaderIndexes(header, `${INPUT}:1`);
+  const placed = indexes.map((index) => ({ ...index, keyspace: target.keyspace }));
+  const outcomes = await writeIndexes(placed, server, { overwrites: isMirror });
+  for (const note of outcomes.flatMap((each) => describeOutcome(each) ?? [])) options.onNote(note);
   const writer = new ChangeWriter(target, options);
   return { ...options, consumer: header.consumer, target, identity, writer };
 }

@@ -8,8 +8,8 @@ import { LIBRARY_BYTES_MAX, type SourceContent } from '../../entries/source-cont
 import { findDataHandler } from './aof-data-commands.ts';
 import { KEY_COMMANDS } from './aof-key-commands.ts';
 import { type Handler, LoggedCommand } from './logged-command.ts';
+import { changeIndexes, changesOnlyIndex } from './logged-indexes.ts';
 import { ReplayedKeys } from './replayed-keys.ts';
-import { changesOnlyIndex, describeIndexChange } from './source-indexes.ts';
 import { adaptToVersion } from './source-version.ts';
 
 const HANDLERS: ReadonlyMap<string, Handler> = new Map(Object.entries(KEY_COMMANDS));
@@ -80,12 +80,13 @@ export class AofReplay {
   #apply(command: LoggedCommand): void {
     const { name } = command;
     const handler = HANDLERS.get(name) ?? findDataHandler(command);
+    const { indexes } = this.#content;
+    const logged = { command, database: this.#keys.database };
+    if (name === 'flushall' || name === 'flushdb') changeIndexes(indexes, logged);
     if (handler) handler(command, this.#keys);
     else if (name === 'function') changeLibraries(this.#content, command);
-    else if (changesOnlyIndex(command)) {
-      const note = describeIndexChange(command);
-      if (note !== undefined) this.#content.notes.add(note);
-    } else if (name.startsWith('ft.'))
+    else if (changesOnlyIndex(command)) changeIndexes(indexes, logged);
+    else if (name.startsWith('ft.'))
       this.#content.omissions.add('search command', command.bytes(0));
     else if (!WITHOUT_EFFECT.has(name)) {
       const what = `the command ${excerpt(command.bytes(0))}`;

@@ -91,13 +91,20 @@ test('a feed is no complete copy once a user with only some keys has written to 
   equal((await read(confined + RESET + START + END)).gap, undefined);
 });
 
-test('an import repeats what the export of a feed has left out', async (t) => {
-  const indexes = ['bikes', { base64: '/w==' }];
-  writeFileSync(path, formatHeader({ isConfined: true, indexes }));
+test('an import takes the indexes of the last run, and repeats what it has left out', async (t) => {
+  const toIndex = (name: unknown) => ({ index: [name, 'SCHEMA', 'color', 'TAG'] });
+  const runs = [
+    { indexes: [toIndex('dropped')] },
+    { indexes: [toIndex('bikes')] },
+    { indexes: [toIndex({ base64: '/w==' })], isConfined: true },
+  ];
+  writeFileSync(path, runs.map(formatHeader).join(''));
   const content = new SourceContent();
   t.after(() => content.keys.close());
   await readFileSource(path, content);
-  match([...content.notes].join(), /search indexes \(bikes, \\xff\).*only some keys of keyspace k/);
+  const names = content.indexes.list().map(({ keyspace, name }) => `${keyspace}:${name}`);
+  deepEqual(names, ['k:bikes', 'k:\xff']);
+  match([...content.notes].join(), /only some keys of keyspace k/);
   await rejects(read(formatHeader({ indexes: 'bikes' })), /not the first line/);
-  await rejects(read(formatHeader({ indexes: [1] })), /the name of an index is 1/);
+  await rejects(read(formatHeader({ indexes: [toIndex(1)] })), /a word is 1/);
 });

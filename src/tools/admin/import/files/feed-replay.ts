@@ -8,6 +8,7 @@ import {
   isHeader,
   parseFeedLine,
   parseHeader,
+  parseHeaderIndexes,
 } from '../../entries/feed-lines.ts';
 import type { RawJsonObject } from '../../entries/json-splitter.ts';
 import { PieceJoiner } from '../../entries/piece-joiner.ts';
@@ -79,6 +80,10 @@ export class FeedReplay {
       throw badOption(`${where}: the export has no values`, 'Export again without --keys-only.');
     }
     for (const note of describeOmissions(header)) this.#content.notes.add(note);
+    // A run that has seen all indexes shows which of the earlier indexes have been dropped.
+    const { indexes } = this.#content;
+    if (header.indexes !== undefined && prefix === '' && !isConfined) indexes.clear(keyspace);
+    for (const index of parseHeaderIndexes(header, where)) indexes.put(keyspace, index);
     // A confined run passes over the changes of the other keys, so only a new copy has them.
     const hasCopy = !isConfined && (this.#coverageByKeyspace.get(keyspace)?.hasCopy ?? false);
     this.#coverage = { hasCopy, isCurrent: false };

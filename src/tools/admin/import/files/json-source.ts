@@ -8,6 +8,7 @@ import { isEntry, isUnsupportedKey, type SourceItem } from '../../entries/entry.
 import { isHeader } from '../../entries/feed-lines.ts';
 import { formatEntryLine, parseEntry } from '../../entries/json-entries.ts';
 import { JsonSplitter } from '../../entries/json-splitter.ts';
+import { parseIndexLine } from '../../entries/moved-index.ts';
 import { excerpt } from '../../entries/omissions.ts';
 import { PieceJoiner } from '../../entries/piece-joiner.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
@@ -36,6 +37,11 @@ export async function readJson(input: OpenInput, content: SourceContent): Promis
       }
       if (feed !== undefined) {
         feed.apply(object, `${name}:${line}`);
+        continue;
+      }
+      const index = parseIndexLine(object, `${name}:${line}`);
+      if (index !== undefined) {
+        content.indexes.put(index.keyspace, index);
         continue;
       }
       const parsed = parseEntry(object, `${name}:${line}`);

@@ -92,12 +92,12 @@ describe('records that the installed servers cannot be made to write', () => {
     ]);
   });
 
-  it('the definitions of search indexes are noted, and do not stop an import', () => {
+  it('search indexes in an unknown format are noted, and do not stop an import', () => {
     const id = Buffer.from('ft_index0AA', 'base64url').toString('latin1');
     const { listing, content } = read('REDIS0013', `\xf7\x81${id}\x02\x02\x05\x01x\x00${STRING}`);
     assert.deepEqual(listing, { '0:k': 'v@0' });
     assert.deepEqual(content.omissions.lines(), []);
-    assert.match([...content.notes].join(), /has search indexes.*run FT.CREATE on the target/);
+    assert.match([...content.notes].join(), /has search indexes.*Run FT.CREATE on the target/);
   });
 
   it('the same opcode is a slot import in a file of Valkey', () => {

@@ -12,6 +12,7 @@ import { finish } from '../../../../parts/datatypes/steps.ts';
 import type { ByteInput, Reading } from '../../../../parts/rdb/byte-input.ts';
 import {
   KEY_METADATA,
+  readModuleFields,
   readModuleType,
   skipKeyMetadata,
   skipModuleFields,
@@ -34,7 +35,8 @@ import {
 } from '../../entries/entry.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from '../../entries/source-content.ts';
 import { type Misfit, type StagedValue, StagingBuilder } from '../../entries/staged-collections.ts';
-import { INDEX_MODULES, INDEXES_NOTE } from './source-indexes.ts';
+import { UNREAD_INDEXES_NOTE } from '../../indexes/index-notes.ts';
+import { parseSnapshotIndexes } from '../../indexes/snapshot-indexes.ts';
 
 /** The RDB versions of Redis 8.10 and Valkey 9.1, up to which all types and opcodes are known. */
 const KNOWN_VERSION_MAX = { redis: 15, valkey: 80 };
@@ -43,6 +45,10 @@ const CHECKSUM_SINCE = 5;
 const CHECKSUM_BYTES = 8;
 const AUX_NAME_BYTES_MAX = 64;
 const TEMPLATES_MAX = 1_000_000;
+/** The names under which Redis and Valkey save the definitions of search indexes. */
+const SEARCH_MODULES = { redis: 'ft_index0', valkey: 'Vk-Search' };
+/** This only protects the memory of the import; a cluster accepts 256 KiB of definitions. */
+const INDEXES_BYTES_MAX = 16 * 1024 * 1024;
 
 const OPCODE = {
   hashTemplate: 242,
@@ -167,7 +173,7 @@ class RdbReader {
       case OPCODE.aux:
         return yield* this.#readAuxField();
       case OPCODE.moduleAux:
-        return yield* this.#skipModuleAux();
+        return yield* this.#readModuleAux();
       case OPCODE.hashTemplate:
         return yield* this.#readTemplate();
       case OPCODE.forked:
@@ -197,15 +203,25 @@ class RdbReader {
   }
 
   /**
-   * Skips module data that belongs to no key, such as search index definitions. A loaded but unused
-   * module writes only counters, which are not reported as omitted.
+   * Reads module data that belongs to no key. A loaded but unused module writes only counters,
+   * which are not reported as omitted.
    */
-  *#skipModuleAux(): Reading<void> {
-    const name = yield* readModuleName(this.#input);
+  *#readModuleAux(): Reading<void> {
+    const { name, version } = yield* readModuleId(this.#input);
     yield* skipLengths(this.#input, 2);
+    if (name === SEARCH_MODULES.redis) return yield* this.#readIndexes(version);
     if (!(yield* skipModuleFields(this.#input))) return;
-    if (INDEX_MODULES.includes(name)) this.#content.notes.add(INDEXES_NOTE);
+    if (name === SEARCH_MODULES.valkey) this.#content.notes.add(UNREAD_INDEXES_NOTE);
     else this.#content.omissions.add('data of a module', name);
+  }
+
+  /** Redis has indexes only in database 0. */
+  *#readIndexes(version: number): Reading<void> {
+    const fields = yield* readModuleFields(this.#input, INDEXES_BYTES_MAX);
+    if (fields?.every((field) => typeof field === 'number')) return;
+    const indexes = fields && parseSnapshotIndexes(fields, version);
+    if (indexes === undefined) this.#content.notes.add(UNREAD_INDEXES_NOTE);
+    for (const index of indexes ?? []) this.#content.indexes.put('0', index);
   }
 
   /** Reads a hash template: id │ number of fields │ field names */
@@ -255,14 +271,11 @@ function placeholderKey(position: number): Buffer {
   return Buffer.from(`(key before byte ${position})`.padEnd(KEY_BYTES_MAX + 1));
 }
 
-/**
- * Reads a module's name from its type id, a 64-bit length made of nine base64url digits and a
- * 10-bit version.
- */
-function* readModuleName(input: ByteInput): Reading<string> {
-  const first = yield* input.u8();
-  if (first === 0x81) return (yield* input.take(8)).toString('base64url').slice(0, 9);
-  throw badBytes('a module has an invalid id');
+/** Reads a module's type id, a 64-bit length made of nine base64url digits and a 10-bit version. */
+function* readModuleId(input: ByteInput): Reading<{ name: string; version: number }> {
+  if ((yield* input.u8()) !== 0x81) throw badBytes('a module has an invalid id');
+  const id = yield* input.take(8);
+  return { name: id.toString('base64url').slice(0, 9), version: id.readUInt16BE(6) % 2 ** 10 };
 }
 
 function* skipLengths(input: ByteInput, count: number): Reading<void> {

@@ -1,9 +1,11 @@
 // The parts through which a snapshot and a stream change the copy in the cluster.
 
 import { badOption, hasCode } from '../../../../base/errors.ts';
+import { isMovable, type PlacedIndex } from '../../entries/moved-index.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import type { KeyspaceLoads } from '../target/keyspace-loads.ts';
 import { writeLibraries } from '../target/library-writer.ts';
+import { describeOutcome, TargetIndexes, writeIndexes } from '../target/target-indexes.ts';
 import type { BatchWriter } from './batch-writer.ts';
 import type { ExpirySchedule } from './expiry-schedule.ts';
 import { FENCE_KEY, type FencedTarget } from './fenced-target.ts';
@@ -15,7 +17,7 @@ export interface Copy {
   readonly schedule: ExpirySchedule;
   readonly writer: BatchWriter;
   readonly loads: KeyspaceLoads;
-  /** The keys of the snapshot until they are loaded, and the source's current libraries. */
+  /** The keys of the snapshot until they are loaded, and the source's libraries and indexes. */
   readonly content: SourceContent;
 }
 
@@ -45,6 +47,38 @@ export async function copyLibraries({ target, claims, content }: Copy): Promise<
   const options = { overwrites: true, omissions };
   await target.retry(() => writeLibraries(libraries, target.clients, options));
   refuseOmissions(content);
+}
+
+/**
+ * Applies what has changed in the source's indexes since `before`. An index that the cluster cannot
+ * take gets a note, and does not stop the import, because its documents are still worth copying.
+ */
+export async function copyIndexes(
+  { claims, content, target }: Copy,
+  { before, onNote }: { readonly before: readonly PlacedIndex[]; onNote(text: string): void },
+): Promise<void> {
+  const { indexes } = content;
+  for (const former of before.filter(isMovable)) {
+    const { aliases, keyspace: database, name } = former;
+    const keyspace = claims.keyspaceOf(database);
+    if (keyspace === undefined || indexes.find(database, name) === former) continue;
+    await target.retry(async () => {
+      const existing = new TargetIndexes(target.clients, { keyspace, overwrites: true });
+      const current = indexes.find(database, name);
+      if (current === undefined) return await existing.drop(name);
+      for (const alias of isMovable(current) ? aliases : []) {
+        if (indexes.find(database, alias) === undefined) await existing.deleteAlias(alias, name);
+      }
+    });
+  }
+  const unchanged = new Set(before);
+  const changed = indexes.list().flatMap((index) => {
+    const keyspace = claims.keyspaceOf(index.keyspace);
+    return keyspace === undefined || unchanged.has(index) ? [] : { ...index, keyspace };
+  });
+  const write = () => writeIndexes(changed, target.clients, { overwrites: true });
+  const outcomes = await target.retry(write);
+  for (const note of outcomes.flatMap((each) => describeOutcome(each) ?? [])) onNote(note);
 }
 
 export function refuseOmissions({ omissions }: SourceContent): void {

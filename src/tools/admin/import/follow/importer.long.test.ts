@@ -116,6 +116,7 @@ async function setUp(t: TestContext, tool: SourceTool = 'valkey9') {
     cutOver,
     applied,
     countSnapshots,
+    notes,
     ended: () => ended,
   };
 }
@@ -335,6 +336,29 @@ test('--check names each kind of difference', VALKEY, async (t) => {
   ]);
 });
 
+test('indexes and aliases follow the commands of the source', VALKEY, async (t) => {
+  const { source, copy, notes, start, applied, cutOver } = await setUp(t);
+  // This server has no search module, so it only passes the commands on.
+  const replicate = async (...lines: string[]) => {
+    await source.runAll(lines.map((line) => `DEBUG REPLICATE ${line}`));
+    await applied();
+    return String(await copy.send('KV.INDEXES'));
+  };
+  await copy.send('FT.CREATE', 'docs', 'SCHEMA', 'former', 'TAG');
+  await start();
+  const create = ['FT._CREATEIFNX docs SCHEMA title TEXT', 'FT._ALIASADDIFNX shop docs'];
+  equal(await replicate(...create), 'docs,SCHEMA,title,TEXT,shop');
+  match(notes.join(), /The index docs of keyspace 0 was different, and is replaced/);
+  const altered = 'docs,SCHEMA,title,TEXT,SCHEMA,ADD,weight,NUMERIC,';
+  equal(await replicate('FT._ALTERIFNX shop SCHEMA ADD weight NUMERIC'), `${altered}shop`);
+  await replicate('FT._CREATEIFNX next SCHEMA a TAG', 'FT.ALIASUPDATE shop next');
+  equal(await replicate('FT._DROPINDEXIFX docs _FORCEKEEPDOCS'), 'next,SCHEMA,a,TAG,shop');
+  equal(await replicate('FT._ALIASDELIFX shop'), 'next,SCHEMA,a,TAG,');
+  equal(await replicate('FT._CREATEIFNX areas SCHEMA area GEOSHAPE', 'FLUSHALL'), '');
+  match(notes.join(), /The index areas of keyspace 0 is left out: .*GEOSHAPE/);
+  await cutOver();
+});
+
 test('--check reads keys again that have changed since its scan', VALKEY, async (t) => {
   const { source, copy, target, start, applied } = await setUp(t);
   await source.runAll(['MSET changed 1 deleted 1 extended 1 wrong 1', 'RPUSH list a']);
@@ -357,6 +381,7 @@ test('--check reads keys again that have changed since its scan', VALKEY, async 
       content,
       plan,
       target,
+      indexes: [],
       coversAllDatabases: true,
       readAgain: read,
       onDifference: (_, key) => keys.push(String(key)),

@@ -1,18 +1,18 @@
 // Applies the replication stream of one shard to the copy.
 //
 // A transaction of the cluster stays within one keyspace. So flushes, swaps, moves between
-// databases and changes of functions wait for the commands before them, and then run in steps of
-// their own.
+// databases and changes of functions and indexes wait for the commands before them, and then run in
+// steps of their own.
 
 import { hasCode } from '../../../../base/errors.ts';
 import { changeLibraries } from '../files/aof-replay.ts';
 import type { LoggedCommand } from '../files/logged-command.ts';
-import { changesOnlyIndex, describeIndexChange } from '../files/source-indexes.ts';
+import { changeIndexes, changesOnlyIndex } from '../files/logged-indexes.ts';
 import { adaptToVersion } from '../files/source-version.ts';
 import type { SlotRange } from '../live/source-cluster.ts';
 import { SPLIT_NOTE } from './batch-writer.ts';
 import { CommandStream, type SourceCommand, type SourceTransaction } from './command-stream.ts';
-import { type Copy, copyLibraries } from './copy.ts';
+import { type Copy, copyIndexes, copyLibraries } from './copy.ts';
 import { SnapshotNeeded } from './interruptions.ts';
 import { hasKeys } from './keyspace-claims.ts';
 import type { ReplicaLink } from './replica-link.ts';
@@ -104,11 +104,6 @@ export class StreamApplier {
       }
       const keyspace = claims.keyspaceOf(database);
       if (keyspace === undefined) continue;
-      if (changesOnlyIndex(command)) {
-        const note = describeIndexChange(command);
-        if (note !== undefined) this.#onNote(note);
-        continue;
-      }
       if (!target.has(keyspace)) await this.#claim(keyspace);
       const translated = this.#translated.get(keyspace) ?? [];
       this.#translated.set(keyspace, translated);
@@ -169,6 +164,10 @@ export class StreamApplier {
       await copyLibraries(this.#copy);
       return true;
     }
+    const before = content.indexes.list();
+    changeIndexes(content.indexes, each);
+    await copyIndexes(this.#copy, { before, onNote: this.#onNote });
+    if (changesOnlyIndex(command)) return claims.keyspaceOf(database) !== undefined;
     const flushed = target.keyspaces.filter((keyspace) => {
       return command.name === 'flushall' || keyspace === claims.keyspaceOf(database);
     });
@@ -220,7 +219,9 @@ export class StreamApplier {
 }
 
 function runsSeparately(each: SourceCommand): boolean {
-  return SEPARATE_COMMANDS.has(each.command.name) || destinationOf(each) !== each.database;
+  const { command, database } = each;
+  if (SEPARATE_COMMANDS.has(command.name) || changesOnlyIndex(command)) return true;
+  return destinationOf(each) !== database;
 }
 
 /** Returns the database into which a command writes. */

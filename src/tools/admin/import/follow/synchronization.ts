@@ -10,9 +10,9 @@ import { setMaxListeners } from 'node:events';
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { SourceContent } from '../../entries/source-content.ts';
-import { INDEXES_NOTE } from '../files/source-indexes.ts';
+import { UNREAD_INDEXES_NOTE } from '../../indexes/index-notes.ts';
 import { BatchWriter } from './batch-writer.ts';
-import type { Copy } from './copy.ts';
+import { type Copy, copyIndexes } from './copy.ts';
 import { answerCommands, DONE, findRequest } from './cutover-request.ts';
 import { isTransient, reshardingError, SnapshotNeeded } from './interruptions.ts';
 import { HEARTBEAT_MS, hasKeys } from './keyspace-claims.ts';
@@ -131,11 +131,12 @@ export class Synchronization {
     for (const { shard } of this.#appliers) {
       await stageSnapshot(shard.link, this.#copy.content, signal);
     }
-    if (this.#copy.content.notes.has(INDEXES_NOTE)) onNote(INDEXES_NOTE);
+    if (this.#copy.content.notes.has(UNREAD_INDEXES_NOTE)) onNote(UNREAD_INDEXES_NOTE);
     await loadSnapshot(this.#copy, (progress) => {
       this.#progress = progress;
       if (progress.loadedKeys === 0) this.#report('loading');
     });
+    await copyIndexes(this.#copy, { before: [], onNote });
   }
 
   /** Returns the id of the request whose cutover has succeeded. */

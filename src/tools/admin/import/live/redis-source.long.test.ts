@@ -85,9 +85,13 @@ it('the indexes of a source are named, or reported as unknown', requires('redis8
   t.after(() => source.stop());
   await source.runAll(['ACL SETUSER u on >p ~* +@read +info +multi +exec']);
   const readNotes = async (url: string) => [...(await read(url)).content.notes].join();
-  assert.match(await readNotes(source.url), /Database 0 .* has search indexes \(\d+, \d+\)/);
+  const indexes = (await read(source.url)).content.indexes.list();
+  assert.match(
+    JSON.stringify(indexes),
+    /^\[({"name":"\d+","obstacle":"FT.INFO has failed[^}]*},?){2}]$/,
+  );
   const refused = await readNotes(source.url.replace('//', '//u:p@'));
-  assert.match(refused, /may have search indexes, but FT._LIST has failed \(NOPERM/);
+  assert.match(refused, /may have search indexes, but listing them has failed \(.* no permissions/);
 });
 
 for (const tool of ['redis7', 'redis8'] as const) {

@@ -12,7 +12,7 @@ import {
 import { badOption } from '../../../../base/errors.ts';
 import type { Address } from '../../../../base/ids.ts';
 import { MODULE_VALUE } from '../../../../parts/rdb/rdb-types.ts';
-import { isWrongType } from '../../../client/failure.ts';
+import { failureOf, isWrongType } from '../../../client/failure.ts';
 import type { TlsTrust } from '../../../client/open-socket.ts';
 import { ReplyError, type RespValue } from '../../../client/reply-parser.ts';
 import {
@@ -21,9 +21,15 @@ import {
   UNREAD_MESSAGES_NOTE,
 } from '../../entries/collection-reader.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from '../../entries/entry.ts';
-import { describeOmittedIndexes, describeUnlistedIndexes } from '../../entries/omitted-indexes.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { StagingBuilder } from '../../entries/staged-collections.ts';
+import { describeUnlistedIndexes, UNLISTED_ALIASES_NOTE } from '../../indexes/index-notes.ts';
+import {
+  type Ask,
+  describeIndexes,
+  listIndexNames,
+  toRefusal,
+} from '../../indexes/server-indexes.ts';
 import { readLayout } from './source-cluster.ts';
 import { type Command, infoField, refusal, type Shard, SourceServers } from './source-servers.ts';
 import type { SourceUrl } from './source-url.ts';
@@ -130,9 +136,7 @@ class LiveReader {
         await this.#readLibraries(address);
       const { database: chosen } = this.#content;
       const used = [...info.matchAll(/^db(\d+):/gm)].map(([, number = '']) => number);
-      // An index may exist before its first document, in a database that INFO does not show.
-      const searched = chosen === undefined ? new Set(['0', ...used]) : [chosen];
-      for (const database of searched) await this.#noteIndexes({ address, database });
+      if (which === 'all') await this.#readIndexes(address, chosen === undefined ? used : [chosen]);
       for (const database of chosen === undefined ? used : [chosen]) {
         await this.#readShard({ address, database }, which);
       }
@@ -167,16 +171,30 @@ class LiveReader {
     this.#content.notes.add(`${address} is a replica of ${primary}, and may lag behind it.`);
   }
 
-  /** Asks every server, because a managed service may have search without listing a module. */
-  async #noteIndexes(shard: Shard): Promise<void> {
-    const { notes } = this.#content;
-    const reply = await this.#servers.send(shard, 'FT._LIST');
-    if (reply instanceof ReplyError && !/unknown command/i.test(reply.text)) {
-      notes.add(describeUnlistedIndexes('The source', reply.text));
-    } else if (Array.isArray(reply) && reply.length > 0) {
-      const names = (reply as (Buffer | string)[]).map((name) => Buffer.from(name));
-      const place = `Database ${shard.database} of the source`;
-      notes.add(describeOmittedIndexes(place, names.toSorted(Buffer.compare)));
+  /**
+   * Asks every server, because a managed service may have search without listing a module. Redis
+   * has indexes only in database 0, even while that is empty, but lists them in every database.
+   */
+  async #readIndexes(address: Address, databases: readonly string[]): Promise<void> {
+    const { database: chosen, indexes, notes } = this.#content;
+    let namesInZero = new Set<string>();
+    for (const database of new Set(['0', ...databases])) {
+      const ask: Ask = async (...words) => {
+        const reply = await this.#servers.send({ address, database }, ...words);
+        if (reply instanceof ReplyError) throw failureOf(reply).error;
+        return reply;
+      };
+      const names = await listIndexNames(ask).catch(toRefusal);
+      if (names instanceof Error) {
+        notes.add(describeUnlistedIndexes('The source', names.message));
+        return;
+      }
+      const own = names.filter((name) => !namesInZero.has(name));
+      if (database === '0') namesInZero = new Set(names);
+      if (database !== (chosen ?? database)) continue;
+      const described = await describeIndexes(ask, own);
+      for (const index of described.indexes) indexes.put(database, index);
+      if (described.mayLackAliases) notes.add(UNLISTED_ALIASES_NOTE);
     }
   }
 

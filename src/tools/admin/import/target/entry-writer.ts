@@ -7,7 +7,7 @@
 import { hasCode, KvorumError } from '../../../../base/errors.ts';
 import { hasExpired } from '../../../../base/expiry.ts';
 import type { Word } from '../../../client/executor.ts';
-import { isWrongType } from '../../../client/failure.ts';
+import { isUnknownCommand, isWrongType } from '../../../client/failure.ts';
 import { parseRead, parseWritten, type Read } from '../../../client/kv-reply.ts';
 import type { RespValue } from '../../../client/reply-parser.ts';
 import type { Send } from '../../entries/collection-reader.ts';
@@ -15,7 +15,7 @@ import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from '../../entries/e
 import { excerpt } from '../../entries/omissions.ts';
 import { retryIfIndeterminate } from '../../retry.ts';
 import { hasSameContent, type ReadyCollection, writeCollection } from './collection-writer.ts';
-import { type ImportTarget, isUnknownCommand } from './import-target.ts';
+import type { ImportTarget } from './import-target.ts';
 import { TargetFeatures } from './target-features.ts';
 
 /**

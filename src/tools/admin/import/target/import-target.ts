@@ -3,6 +3,7 @@
 
 import { badOption, hasCode } from '../../../../base/errors.ts';
 import { Cluster, type ClusterOptions, type ClusterRequest } from '../../../client/cluster.ts';
+import { isUnknownCommand } from '../../../client/failure.ts';
 import type { RespValue } from '../../../client/reply-parser.ts';
 import { type ListedKeyspace, listKeyspaces } from '../../listed-keyspaces.ts';
 
@@ -89,8 +90,4 @@ export class ImportTarget {
   #anyKeyspace(): string {
     return this.#clients.keys().next().value as string;
   }
-}
-
-export function isUnknownCommand(error: unknown): boolean {
-  return hasCode(error, 'BAD_OPTION') && error.message.startsWith('unknown command');
 }

@@ -10,8 +10,9 @@ import {
   isLivePart,
   isProducerPart,
 } from '../../../../parts/datatypes/collection-part.ts';
+import { isUnknownCommand } from '../../../client/failure.ts';
 import { prepareParts, type ReadyCollection } from './collection-writer.ts';
-import { type ImportTarget, isUnknownCommand } from './import-target.ts';
+import type { ImportTarget } from './import-target.ts';
 
 interface Feature {
   /** A target has the feature if it knows this command. */
