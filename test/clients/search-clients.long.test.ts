@@ -36,6 +36,7 @@ async function exerciseNodeRedis(ports: readonly number[], protocol: 2 | 3): Pro
         '$.name': { type: 'TEXT', AS: 'name' },
         '$.tags[*]': { type: 'TAG', AS: 'tags' },
         '$.price': { type: 'NUMERIC', AS: 'price', SORTABLE: true },
+        '$.shop': { type: 'GEO', AS: 'shop' },
         '$.at': {
           type: 'VECTOR',
           AS: 'at',
@@ -58,6 +59,11 @@ async function exerciseNodeRedis(ports: readonly number[], protocol: 2 | 3): Pro
       const { documents } = await reader.ft.search('bikes', query, options);
       return documents.map(({ id, value }) => [id, { ...value }]);
     };
+    await writer.json.set('bike:2', '$.shop', '13.41,52.52');
+    const shops = await find('@shop:[13.4 52.5 5 km]', { RETURN: 'shop' });
+    deepEqual(shops, [['bike:2', { shop: '13.41,52.52' }]]);
+    const manyKeys = Array.from({ length: 16_000 }, (_, number) => `bike:${number}`);
+    equal((await find('*', { INKEYS: manyKeys })).length, 2);
     deepEqual(await find('race'), [['bike:1', racer]]);
     deepEqual(await find('@tags:{"e-bike"}', { RETURN: 'price' }), [['bike:2', { price: '300' }]]);
     deepEqual(

@@ -46,10 +46,12 @@ export class ClauseBinder implements MatchContext {
   readonly #stemmedFields = new Map<FieldSet, FieldSet>();
   readonly #matchers = new Map<Clause, Matcher>();
   readonly #mayRead: KeyFilter | undefined;
+  readonly #measuresSpread: boolean;
   #expansionCount = 0;
 
   constructor(store: DocumentStore, meter: WorkMeter, { mayRead, scoring }: BinderOptions) {
     this.#mayRead = mayRead;
+    this.#measuresSpread = scoring.measuresSpread;
     this.scorer = createScorer({ store, meter, usesStatistics: mayRead === undefined }, scoring);
     this.store = store;
     this.meter = meter;
@@ -58,7 +60,8 @@ export class ClauseBinder implements MatchContext {
 
   /** Completes the score that `root` has just given to a document. */
   finishScore(root: Matcher, score: number, document: Document): number {
-    return this.scorer.finish(score, document, () => measureSpread(this.meter, root));
+    const findSpread = () => (this.#measuresSpread ? measureSpread(this.meter, root) : 1);
+    return this.scorer.finish(score, document, findSpread);
   }
 
   *bind(clause: Clause): Steps<Matcher> {

@@ -281,6 +281,13 @@ test('each scorer has the formula of Redis', () => {
   }
 });
 
+test('the distance between words lowers a score, except in the filter of KNN', () => {
+  const shop = createShop();
+  const options = ['WITHSCORES SCORER TFIDF PARAMS 2 v', toBlob(0, 0), DIALECT_2];
+  const findScore = (query: string) => shop.search(query, ...options).listRows()[0]!.score;
+  equal(findScore('(light road)=>[KNN 1 @at $v]'), 3 * findScore('light road'));
+});
+
 test('no scorer reveals forbidden keys', () => {
   for (const scorer of ['BM25STD.TANH', 'BM25', 'TFIDF', 'TFIDF.DOCNORM']) {
     const shop = createShop();

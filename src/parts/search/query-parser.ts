@@ -97,7 +97,7 @@ class QueryParser {
     const filter = this.#lexer.peek().kind === 'end' ? undefined : this.#parseExpression();
     const nearest = this.#lexer.isAt('=>') ? this.#parseNearest() : undefined;
     this.#lexer.expectKind('end');
-    const { scoring } = this.#options;
+    const scoring = { ...this.#options.scoring, measuresSpread: nearest === undefined };
     return { filter: filter ?? (nearest === undefined ? NONE : { kind: 'all' }), nearest, scoring };
   }
 

@@ -16,9 +16,11 @@ export interface Scoring {
   readonly name: keyof typeof SCORERS;
   /** BM25STD.TANH divides a score by this factor first. */
   readonly tanhFactor: number;
+  /** Whether distances between words count. Redis ignores them in the filter of KNN. */
+  readonly measuresSpread: boolean;
 }
 
-export const DEFAULT_SCORING: Scoring = { name: 'BM25STD', tanhFactor: 4 };
+export const DEFAULT_SCORING: Scoring = { name: 'BM25STD', tanhFactor: 4, measuresSpread: true };
 
 export interface ScorerContext {
   readonly store: DocumentStore;

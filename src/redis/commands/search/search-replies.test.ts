@@ -41,6 +41,8 @@ test('FT.SEARCH lists keys with their scores, sort keys and fields', () => {
     warning: [],
   });
   deepEqual(decodeResults(cities.search('*', 'NOCONTENT'), 2), [1, 'c:1']);
+  const withPayloads = cities.search('*', 'NOCONTENT WITHPAYLOADS PAYLOAD unused');
+  deepEqual(decodeResults(withPayloads, 2), [1, 'c:1', null]);
 });
 
 test('a long reply is encoded in steps, to the same bytes as its values', () => {
