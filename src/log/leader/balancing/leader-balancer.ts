@@ -12,6 +12,8 @@ import type { Situations } from './situations.ts';
 import { TransferDamper } from './transfer-damper.ts';
 
 const REVIEW_MS = 1_000;
+/** A member that has announced its stop still responds for about this long. */
+const STOP_REVIEW_MS = 100;
 /** A review scales the counts of commands down to this sum, so that recent commands prevail. */
 const REMEMBERED_COMMANDS = 500;
 /** A process that gets this share of a processor is delayed by its work, not by its machine. */
@@ -64,7 +66,23 @@ export class LeaderBalancer {
         needsSuccessor ? this.#rankSuccessors(executor) : [],
       );
     });
+    this.#resignWithoutMajoritySoon();
     await Promise.all(retirements);
+    this.#timer?.cancel();
+  }
+
+  /**
+   * A retirement waits until a majority has applied the log, which cannot happen if the followers
+   * are stopping too. The next leader settles those entries.
+   */
+  #resignWithoutMajoritySoon(): void {
+    this.#timer = this.#context.clock.after(STOP_REVIEW_MS, () => {
+      for (const executor of [...this.#reviews.keys()]) {
+        const { group } = executor.leader;
+        if (1 + group.liveOthers().length < group.majority) executor.resign('it is stopping');
+      }
+      this.#resignWithoutMajoritySoon();
+    });
   }
 
   /** Begins to transfer each leadership for which the member is ready, whatever the policy says. */
