@@ -7,7 +7,6 @@
 // The exception is a setgid directory, which an operator or Kubernetes' fsGroup has given to a
 // group: its files grant that group what the directory grants it.
 
-import { createHash } from 'node:crypto';
 import { readFileSync, type StatsFs, truncateSync } from 'node:fs';
 import {
   mkdir,
@@ -20,7 +19,7 @@ import {
   statfs,
   writeFile,
 } from 'node:fs/promises';
-import { hostname, totalmem } from 'node:os';
+import { totalmem } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { assert } from '../../assert.ts';
 import { KvorumError } from '../../errors.ts';
@@ -28,6 +27,7 @@ import type { Disk, DiskFile, DiskLock, DiskSpace } from '../host.ts';
 import { DIRECT_READS_LIMIT_MIN, readOpenFileLimit } from '../open-file-limit.ts';
 import { openAioContext } from './direct-reads.ts';
 import { type FileLock, isDamagedLockError, tryLockFile } from './file-lock.ts';
+import { identifyFileSystem } from './file-system-id.ts';
 import { type DiskReads, diskError, errnoOf, InlineReads, NodeDiskFile } from './node-disk-file.ts';
 import { openPageCache } from './page-cache.ts';
 import { ReadQueue } from './read-queue.ts';
@@ -37,8 +37,6 @@ import { RecentMisses } from './recent-misses.ts';
 const DIRECTORY_SYNC_UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'EISDIR', 'ENOTSUP']);
 /** The I/O counters of the thread that reads this file. */
 const THREAD_IO = '/proc/thread-self/io';
-/** Identifies a running Linux kernel, and so is the same in all containers of a machine. */
-const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 export const PRIVATE_DIRECTORY_MODE = 0o700;
 const PRIVATE_FILE_MODE = 0o600;
@@ -87,12 +85,6 @@ export function spaceOf(stats: Omit<StatsFs, 'bfree' | 'type'>): DiskSpace {
   const space = { freeBytes: bavail * frsize, totalBytes: blocks * frsize };
   // A file system that allocates inodes on demand, such as btrfs, reports none.
   return files > 0 ? { ...space, freeInodes: ffree } : space;
-}
-
-async function identifyFileSystem(directory: string): Promise<string> {
-  const machine = await readFile(BOOT_ID, 'latin1').catch(() => hostname());
-  const { dev } = await stat(directory, { bigint: true });
-  return createHash('sha256').update(`${machine} ${dev}`).digest('hex').slice(0, 16);
 }
 
 /**
