@@ -9,7 +9,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { printable } from '../../base/byte-text.ts';
-import { KvorumError, messageOf } from '../../base/errors.ts';
+import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import { type Clock, type Log, sleep, type Timer } from '../../base/host/host.ts';
 import type { ChangeOutcome } from '../../cluster/node/control/members/member-changes.ts';
 import { Rights } from '../../parts/access/rights.ts';
@@ -26,7 +26,13 @@ import type { Permissions } from '../commands/call.ts';
 import { AccessLog } from './access-log.ts';
 import { FailedLogins } from './failed-logins.ts';
 import { hashPasswordRules, type Passwords, tokenHash } from './passwords.ts';
-import { reloadedSettings, type UserSettings, type UserSettingsSource } from './user-settings.ts';
+import {
+  DEFAULT_USER_MISSING,
+  hasDefaultUser,
+  reloadedSettings,
+  type UserSettings,
+  type UserSettingsSource,
+} from './user-settings.ts';
 
 /** The view of a user that sessions hold. */
 export interface Account extends Permissions {
@@ -180,7 +186,12 @@ export class AccessControl {
   #replaceSettings(settings: UserSettings): void {
     const { source, catalog } = this.#dependencies;
     const user = usersOf(settings, this.#decided).get(DEFAULT_USER);
-    if (user?.isOn && user.isOpen && new Rights(user, catalog).mayAll) source.refuseOpenAccess();
+    if (user?.isOn && user.isOpen && new Rights(user, catalog).mayAll) {
+      if (!this.initialAccount.mayAll && !hasDefaultUser(settings.users)) {
+        throw badOption(DEFAULT_USER_MISSING.why, DEFAULT_USER_MISSING.fix);
+      }
+      source.refuseOpenAccess();
+    }
     this.#settings = settings;
     this.follow(this.#decided);
   }

@@ -1,8 +1,14 @@
 // The users in a node's settings, and the changes to those settings that have not yet been
 // published to the cluster. access/user-precedence.ts explains the precedence rule.
 
-import type { User, UserRecord } from '../../parts/access/user.ts';
+import { DEFAULT_USER, type User, type UserRecord } from '../../parts/access/user.ts';
 import { changedSettings, toRecord } from '../../parts/access/user-precedence.ts';
+
+/** A file may have been emptied or cut off by accident, so only a line can open a node. */
+export const DEFAULT_USER_MISSING = {
+  why: 'the acl-file has lost the user default, without which every client could do everything',
+  fix: 'Restore its line. To allow everything, write: user default on nopass ~* &* +@all',
+} as const;
 
 export interface LoadedUsers {
   readonly users: readonly User[];
@@ -33,6 +39,10 @@ export interface UserSettings {
   readonly saved: readonly UserRecord[] | undefined;
   /** Records that must overwrite the cluster's records. They apply on this node immediately. */
   readonly changes: readonly UserRecord[];
+}
+
+export function hasDefaultUser(users: readonly { readonly name: string }[]): boolean {
+  return users.some(({ name }) => name === DEFAULT_USER);
 }
 
 /** Returns the settings at startup. Only differences from the previous start count as changes. */

@@ -10,7 +10,7 @@ import {
   readInputFile,
 } from '../../base/host/input-files.ts';
 import type { Settings } from './node-setting.ts';
-import { decodeText } from './text-file.ts';
+import { decodeText, findMisleadingCharacter } from './text-file.ts';
 
 export interface UserSources {
   readonly aclFile: string | undefined;
@@ -54,6 +54,24 @@ export function readPasswordFile(path: string, files?: readonly InputFile[]): st
   if (password !== undefined && lines.length === 1) return password;
   const what = password === undefined ? 'is empty' : `has ${lines.length} lines`;
   throw badOption(`the password file ${path} ${what}`, 'The file must contain only the password.');
+}
+
+/**
+ * Explains a part of a password that an editor does not show. Such a password is valid, because a
+ * client may use it, but it is the likely cause of a refused login.
+ */
+export function explainHiddenCharacters(
+  password: string,
+  passwordFile: string | undefined,
+): string | undefined {
+  const hidden = findSpaceAtEdge(password) ?? findMisleadingCharacter(password);
+  if (hidden === undefined) return undefined;
+  return `the password in ${passwordFile ?? 'KVORUM_PASSWORD'} has ${hidden}, which is part of it`;
+}
+
+function findSpaceAtEdge(text: string): string | undefined {
+  if (text.endsWith(' ')) return 'a space at its end';
+  return text.startsWith(' ') ? 'a space at its start' : undefined;
 }
 
 /** Reads the current contents of a file. Throws BAD_OPTION. */

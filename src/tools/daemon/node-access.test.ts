@@ -2,13 +2,14 @@
 // nodes have real files and data directories, while the cluster's user records are kept in a
 // variable.
 
-import { deepEqual, equal, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../test/support/until.ts';
 import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
+import type { Log } from '../../base/host/host.ts';
 import { nodeClock } from '../../base/host/node-clock.ts';
 import { silentLog } from '../../base/host/node-log.ts';
 import { type Address, UUID_BYTES, uuidFromBytes } from '../../base/ids.ts';
@@ -30,6 +31,8 @@ class Cluster {
   password: string | undefined;
   passwordFile: string | undefined;
   security: { tls?: { clientCa?: string }; isTlsRequired?: boolean; isOpen?: boolean } = {};
+  /** The reasons of the warnings that the nodes have logged. */
+  readonly warnings: string[] = [];
   readonly #directory = mkdtempSync(join(tmpdir(), 'kvorum-users-'));
   readonly #nodes = new Map<string, AccessControl>();
   #records: readonly UserRecord[] = [];
@@ -61,7 +64,8 @@ class Cluster {
     const node = { members: { changeUsers: this.#changeUsers } } as Node;
     const clock = nodeClock();
     const hurried = { ...clock, after: (_: number, run: () => void) => clock.after(1, run) };
-    const parts = { clock: hurried, log: silentLog, running: () => node };
+    const log: Log = { ...silentLog, warn: (_, fields) => this.warnings.push(`${fields?.why}`) };
+    const parts = { clock: hurried, log, running: () => node };
     const access = await openAccessControl(config, parts);
     this.#nodes.set(name, access);
     access.follow(this.#records);
@@ -182,6 +186,41 @@ test('removing default from the file never opens the cluster', async (t) => {
   equal(exposed.isOpen, false);
   await (await cluster.start('n1', line)).setUser('default', [hashed('two')]);
   deepEqual(validPasswords(await cluster.start('n1', ''), 'default'), ['one', 'two']);
+});
+
+for (const rules of [`on ${hashed('one')} ~* &* +@all`, 'off', 'on nopass ~* +get']) {
+  test(`only a line opens a node on loopback whose default is ${rules.slice(0, 9)}`, async (t) => {
+    const cluster = new Cluster(t);
+    const n1 = await cluster.start('n1', `user default ${rules}\nuser app on`);
+    const before = n1.findUser('default');
+    for (const lines of ['', 'user app on']) {
+      writeFileSync(cluster.path('users.acl'), lines);
+      await rejects(n1.reload(), /has lost the user default/);
+      deepEqual(n1.findUser('default'), before);
+    }
+    await cluster.start('n1', '');
+    const restarted = await cluster.start('n1', '');
+    deepEqual(restarted.findUser('default'), before);
+    match(cluster.warnings.join(), /has lost the user default/);
+
+    writeFileSync(cluster.path('users.acl'), 'user default on nopass ~* &* +@all');
+    await restarted.reload();
+    equal(restarted.initialAccount.mayAll, true);
+    writeFileSync(cluster.path('users.acl'), '');
+    await restarted.reload();
+  });
+}
+
+test('a node warns of the hidden characters of its password, but not of others', async (t) => {
+  const cluster = new Cluster(t);
+  for (const password of ['two words\n', 'secret  \n', ' secret', 'secret\t']) {
+    cluster.writePassword(password);
+    await cluster.start('n1', '');
+  }
+  deepEqual(
+    cluster.warnings.map((why) => /password has (.*), which is part of it/.exec(why)?.[1]),
+    ['a space at its end', 'a space at its start', 'a tab (U+0009)'],
+  );
 });
 
 test('ACL LOAD undoes ACL SETUSER, and changes nothing if the file is wrong', async (t) => {

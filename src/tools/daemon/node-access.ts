@@ -9,11 +9,22 @@ import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import type { Clock, Log } from '../../base/host/host.ts';
 import type { Node } from '../../cluster/node/node.ts';
 import { decodeTopology } from '../../cluster/topology/topology-codec.ts';
-import { DEFAULT_USER, type User, type UserRecord } from '../../parts/access/user.ts';
+import {
+  DEFAULT_USER,
+  OPEN_USER,
+  rulesOf,
+  type User,
+  type UserRecord,
+} from '../../parts/access/user.ts';
+import { parseUserRules } from '../../parts/access/user-rules.ts';
 import { readIdentity } from '../../parts/storage/open-engine.ts';
 import { AccessControl } from '../../redis/auth/access-control.ts';
 import { Passwords } from '../../redis/auth/passwords.ts';
-import { settingsAtStart } from '../../redis/auth/user-settings.ts';
+import {
+  DEFAULT_USER_MISSING,
+  hasDefaultUser,
+  settingsAtStart,
+} from '../../redis/auth/user-settings.ts';
 import { CATALOG } from '../../server/resp/command-table.ts';
 import { readConfiguredUsers } from '../config/configured-users.ts';
 import {
@@ -23,7 +34,7 @@ import {
   requiresTls,
 } from '../config/node-config.ts';
 import { readSavedUsers, type SavedUsers } from '../config/saved-users.ts';
-import { readPassword } from '../config/user-sources.ts';
+import { explainHiddenCharacters, readPassword } from '../config/user-sources.ts';
 import { isClone, refuseWeakerAccess, refuseWeakerTls } from './clone-access.ts';
 import { findRecordedHashes, RetiredPasswords } from './retired-passwords.ts';
 import { UserFiles, type UserFilesParts } from './user-files.ts';
@@ -58,8 +69,9 @@ export async function openAccessControl(
     parts.log.warn('changes of users are not detected: send ACL LOAD', { why: messageOf(error) });
     return undefined;
   });
-  const access = await createAccessControl(config, parts, { decided, saved });
-  if (await isClone(config.dataDirectory)) {
+  const stored = { decided, saved, isCloned: await isClone(config.dataDirectory) };
+  const access = await createAccessControl(config, parts, stored);
+  if (stored.isCloned) {
     refuseWeakerAccess(config, access.users, { decided, saved, isUnreadable });
     if (saved !== undefined) refuseWeakerTls(config, saved);
   }
@@ -72,14 +84,17 @@ interface StoredUsers {
   readonly decided: readonly UserRecord[];
   /** The users from the settings, as the node last read them. */
   readonly saved?: SavedUsers | undefined;
+  /** Whether `kvorum clone` has made the directory, so that `saved` may be from its original. */
+  readonly isCloned?: boolean;
 }
 
 /** Creates the access control without reading a data directory. Rejects with BAD_OPTION. */
 export async function createAccessControl(
   config: NodeConfig,
   parts: Dependencies,
-  { decided, saved }: StoredUsers = { decided: [] },
+  stored: StoredUsers = { decided: [] },
 ): Promise<AccessControl> {
+  const { decided, saved } = stored;
   const passwords = new Passwords();
   const { clock, log, running } = parts;
   const created = Promise.withResolvers<AccessControl>();
@@ -115,9 +130,9 @@ export async function createAccessControl(
   if (corrected !== undefined) {
     log.warn('password file not applied', { why: `${passwordFile} ${RETIRED}`, fix: RETIRED_FIX });
   }
-  const users = corrected ?? read;
+  const users = corrected ?? keepDefaultUser(read, { config, log, stored });
   retired.observeStart(users, accepted);
-  const password = toByteString(readPassword(config.users) ?? '');
+  const password = toByteString(readCheckedPassword(config, log));
   const matchesFile = async (hashes: readonly string[]) => {
     return (await passwords.findMatchingSecret(password, hashes)) !== undefined;
   };
@@ -152,6 +167,31 @@ export async function createAccessControl(
   access.follow(decided);
   created.resolve(access);
   return access;
+}
+
+/** Returns the configured password, and warns if clients are likely to send another text. */
+function readCheckedPassword({ users }: NodeConfig, log: Log): string {
+  const password = readPassword(users) ?? '';
+  const why = explainHiddenCharacters(password, users.passwordFile);
+  if (why !== undefined) log.warn('password has a hidden character', { why });
+  return password;
+}
+
+/**
+ * Adds the previous definition of `default` if the ACL file has lost it, and the node would
+ * otherwise be open. A clone must not get the password of its original, and is refused instead.
+ */
+function keepDefaultUser(
+  users: readonly User[],
+  { config, log, stored }: { config: NodeConfig; log: Log; stored: StoredUsers },
+): readonly User[] {
+  const { decided, isCloned, saved } = stored;
+  if (config.users.aclFile === undefined || isCloned) return users;
+  if (hasDefaultUser(users) || hasDefaultUser(decided)) return users;
+  const rules = saved?.users.find(({ name }) => name === DEFAULT_USER)?.rules;
+  if (rules === undefined || rules === rulesOf(OPEN_USER)) return users;
+  log.warn('user default keeps its previous rules', DEFAULT_USER_MISSING);
+  return [...users, parseUserRules(DEFAULT_USER, rules)];
 }
 
 /**

@@ -3,6 +3,7 @@
 
 import type { Command } from 'commander';
 import { badOption, type KvorumError } from '../../../base/errors.ts';
+import type { Log } from '../../../base/host/host.ts';
 import { type Defect, findDefects } from '../../../base/host/network/certificate-defects.ts';
 import { openSecurity } from '../../../base/host/network/security.ts';
 import { readCredentials } from '../../../base/host/network/tls-files.ts';
@@ -123,7 +124,8 @@ async function checkFiles(configs: readonly [NodeConfig, ...NodeConfig[]]): Prom
   const opened = await openSecurity(configs[0].security, parts);
   opened.close();
   await checkCertificate(configs);
-  const access = await createAccessControl(configs[0], { ...parts, running: () => undefined });
+  const log: Log = { ...silentLog, warn: (_, fields) => printNote(`note: ${fields?.why}`) };
+  const access = await createAccessControl(configs[0], { ...parts, log, running: () => undefined });
   for (const config of configs) refuseOpenClients(config, access.initialAccount.mayAll);
 }
 
