@@ -1,6 +1,7 @@
 // Every command reaches a node through either of its ports, even if only that port is forwarded.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
@@ -68,5 +69,22 @@ test('--url accepts either forwarded port of a node', requires('openssl'), async
     }
     const { stderr } = await runKvorum(['get', 'a', '--url', `http://${http}`]);
     match(stderr, /LOGIN_REFUSED/);
+  });
+
+  await t.test('a refused login names the spaces in the password file', async () => {
+    const file = join(cluster.directory, 'password');
+    await writeFile(file, 'secret  \n');
+    const withFile = { env: { KVORUM_PASSWORD_FILE: file } };
+    const { stderr } = await runKvorum(['status', '--url', `http://${http}`], withFile);
+    match(stderr, /LOGIN_REFUSED.*\n +why: +the password in \S+ has a space at its end/);
+  });
+
+  await t.test('get names the type of a document, and the command that reads it', async () => {
+    const connection = await node.connect({ login: { user: 'default', password: 'secret' } });
+    t.after(() => connection.close());
+    equal(await connection.send('JSON.SET', 'bike', '$', '{}'), 'OK');
+    const { code, stderr } = await runKvorum(['get', 'bike', '--url', redis], { env: client });
+    match(stderr, /holds a JSON document.*\n.*redis-cli JSON\.GET KEY/);
+    equal(code, 2);
   });
 });

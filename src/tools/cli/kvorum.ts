@@ -269,6 +269,11 @@ async function usageError(error: CommanderError): Promise<Error> {
   return badOption(what, fix);
 }
 
+async function commandError(error: unknown): Promise<unknown> {
+  const { adaptError } = await import('./terminal/command-errors.ts');
+  return adaptError(error, { command: process.argv[2], environment: process.env });
+}
+
 function handleOutputError(error: Error): void {
   // The reader of the pipe has closed it (kvorum get big | head -1). That is not an error.
   if ('code' in error && error.code === 'EPIPE') process.exit(EXIT.ok);
@@ -318,7 +323,8 @@ async function main(): Promise<void> {
   } catch (error) {
     // Commander reports --help and --version as errors with exit code 0.
     if (error instanceof CommanderError && error.exitCode === 0) return;
-    const shown = error instanceof CommanderError ? await usageError(error) : error;
+    const shown =
+      error instanceof CommanderError ? await usageError(error) : await commandError(error);
     printError(shown, process.argv.includes('--json'));
     process.exitCode = error instanceof CommanderError ? EXIT.usage : exitCodeOf(error);
   }

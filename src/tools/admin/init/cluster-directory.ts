@@ -240,7 +240,8 @@ export class ClusterDirectory {
       if (newer.length === 0) return [];
       return (
         `${original} differs from the newer ${newer.join(', ')}; before you copy a folder, ` +
-        `write the current contents into ${original}, and run kvorum init --renew`
+        `write the current contents into ${original}, and run ` +
+        `kvorum init --renew --out ${this.path}`
       );
     });
   }

@@ -2,6 +2,11 @@
 // and translating its error replies.
 
 import { type Command, Option } from 'commander';
+import {
+  type CollectionType,
+  isCollectionType,
+  typeOfRedisName,
+} from '../../../base/data-types.ts';
 import { ERROR_CODES, type ErrorCode, KvorumError } from '../../../base/errors.ts';
 import { type Address, asAddress } from '../../../base/ids.ts';
 import { LEVEL_NAMES } from '../../../dynamo/protocol/consistency-level.ts';
@@ -22,6 +27,15 @@ export interface KeyFlags extends HttpFlags {
 }
 
 const REDIRECTS_MAX = 3;
+
+const OTHER_TYPES: Readonly<Record<CollectionType, readonly [value: string, read: string]>> = {
+  hash: ['a hash', 'HGETALL KEY'],
+  set: ['a set', 'SMEMBERS KEY'],
+  zset: ['a sorted set', 'ZRANGE KEY 0 -1 WITHSCORES'],
+  list: ['a list', 'LRANGE KEY 0 -1'],
+  stream: ['a stream', 'XRANGE KEY - +'],
+  json: ['a JSON document', 'JSON.GET KEY'],
+};
 
 export function addKeyOptions(command: Command, timeout = '5s'): Command {
   return addUrlOption(command, 'redis')
@@ -69,6 +83,7 @@ export async function sendCommand(flags: KeyFlags, words: readonly Word[]): Prom
       connection.close(),
     );
     if (!(reply instanceof ReplyError)) return reply;
+    if (reply.word === 'WRONGTYPE') throw await explainWrongType(flags, words[1] as Word);
     if (reply.word !== 'MOVED') throw parseErrorReply(reply);
     const clusterUuid = await readClusterUuid(address, options);
     address = asAddress(reply.text.split(' ')[2] ?? '');
@@ -76,6 +91,15 @@ export async function sendCommand(flags: KeyFlags, words: readonly Word[]): Prom
   }
   const why = `the command was redirected between nodes ${REDIRECTS_MAX} times`;
   throw new KvorumError('UNREACHABLE', why, 'Check that kvorum status is the same on all nodes.');
+}
+
+/** Names the type of a key that is no string, if the user may ask for it. */
+async function explainWrongType(flags: KeyFlags, key: Word): Promise<KvorumError> {
+  const reply = await sendCommand(flags, ['TYPE', key]).catch(() => undefined);
+  const type = typeOfRedisName(String(reply));
+  const [value, read] = isCollectionType(type) ? OTHER_TYPES[type] : ['another type', 'TYPE KEY'];
+  const message = `WRONGTYPE the key holds ${value}, and this command is for strings`;
+  return new NodeError('BAD_OPTION', message, `Use a Redis client, as in: redis-cli ${read}`);
 }
 
 /**

@@ -161,6 +161,8 @@ export class EntryWriter {
 
   async #storeCollection(original: ReadyCollection): Promise<Outcome> {
     if (hasExpired(original.expiresAt, Date.now())) return 'expired';
+    const obstacle = await this.#features.findObstacle(original.type);
+    if (obstacle !== undefined) return { leftOut: obstacle };
     const { collection, loss } = await this.#features.adapt(original);
     if (collection === undefined) return 'expired';
     if (loss !== undefined && !this.#allowsLoss) return { leftOut: loss };

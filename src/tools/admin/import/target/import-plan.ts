@@ -47,6 +47,8 @@ export class ImportPlan {
   readonly #destinations = new Map<string, string>();
   /** The types of the collections in the source. */
   readonly #types = new Set<CollectionType>();
+  /** For each of these types, why the target cannot store it. */
+  readonly #obstacles = new Map<CollectionType, string | undefined>();
   /** The source keyspaces whose targets are known to be active-active. */
   readonly #activeActive = new Set<string>();
   #isKeyspaceMissing = false;
@@ -69,7 +71,10 @@ export class ImportPlan {
       if (++visited % KEYS_PER_TICK === 0) await nextTick();
       const { keyspace, key } = found;
       plan.bytes.set(keyspace, (plan.bytes.get(keyspace) ?? 0) + found.sizeBytes);
-      if ('envelope' in found) plan.#types.add(found.type);
+      if ('envelope' in found && !plan.#types.has(found.type)) {
+        plan.#types.add(found.type);
+        plan.#obstacles.set(found.type, await new TargetFeatures(target).findObstacle(found.type));
+      }
       const reason = plan.reasonToSkip(found);
       if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
       else if (!isExpiredKey(found, nowMs)) plan.unsupportedKeys.add(reason, key);
@@ -114,6 +119,8 @@ export class ImportPlan {
     if (isUnsupportedKey(found))
       return `${found.misfit}${found.mayBeEmpty ? ', possibly empty' : ''}`;
     if (found.key.length > KEY_BYTES_MAX) return LONG_KEY;
+    const obstacle = 'envelope' in found ? this.#obstacles.get(found.type) : undefined;
+    if (obstacle !== undefined) return obstacle;
     if ('envelope' in found && this.#activeActive.has(found.keyspace)) {
       return findInliningObstacle(found.envelope);
     }

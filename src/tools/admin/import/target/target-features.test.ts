@@ -82,3 +82,17 @@ test('a field loses its expiry only with --skip-unsupported', requires('redis7')
     await server.run('FLUSHDB');
   }
 });
+
+test('a target without JSON gets no key before a document fails', requires('redis7'), async (t) => {
+  const server = await TestSource.start('redis7');
+  t.after(() => server.stop());
+  const document = { key: 'bike', type: 'json', items: ['{}'] };
+  const stdin = [{ key: 'a', value: '1' }, document].map((line) => JSON.stringify(line)).join('\n');
+  const args = ['import', '--url', `redis://${server.connection.address}/0`];
+  const refused = await runKvorum(args, { stdin });
+  match(refused.stderr, /without JSON\.SET.*bike.*Nothing was written/s);
+  equal(await server.run('DBSIZE'), 0);
+  const allowed = await runKvorum([...args, '--skip-unsupported'], { stdin });
+  deepEqual([refused.code, allowed.code], [2, 6]);
+  equal(await server.run('DBSIZE'), 1);
+});

@@ -1,7 +1,12 @@
 // Adapts collections to a target that lacks a feature of later Redis releases. The elements are
 // kept, and the caller learns which detail is lost.
 
-import { type CollectionType, forSingleValues } from '../../../../base/data-types.ts';
+import {
+  type CollectionType,
+  forSingleValues,
+  isSingleValueType,
+  SINGLE_VALUE_TRAITS,
+} from '../../../../base/data-types.ts';
 import { hasCode } from '../../../../base/errors.ts';
 import {
   type CollectionPart,
@@ -55,6 +60,14 @@ export class TargetFeatures {
 
   constructor(target: ImportTarget) {
     this.#target = target;
+  }
+
+  /** Returns why the target cannot store any value of this type, or undefined if it can. */
+  async findObstacle(type: CollectionType): Promise<string | undefined> {
+    if (!isSingleValueType(type)) return undefined;
+    const [command] = SINGLE_VALUE_TRAITS[type].writeCommand;
+    if (await this.#isKnown(command)) return undefined;
+    return `key of the type ${type}, for a target without ${command}`;
   }
 
   /** Whether the target can store every collection of this type. */
