@@ -96,7 +96,7 @@ export interface NodeSite {
   readonly directory?: string;
 }
 
-const LOOPBACK_SITE: NodeSite = { host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [] };
+export const LOOPBACK_SITE: NodeSite = { host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [] };
 
 export interface RunningCluster {
   readonly nodes: readonly RunningNode[];

@@ -274,7 +274,7 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await see(`redis-cli -h 127.0.0.1 -p ${n1.port} set greeting hello`);
   });
 
-  await t.test('a removal warns about replicas, and a share change migrates', async () => {
+  await t.test('a removal warns about replicas, and a share is changed', async () => {
     await go('nodes/n3');
     await browser.click('Remove…');
     await see('But keys would keep 2 of 3 copies');
@@ -282,7 +282,7 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await browser.click('Change share…');
     await browser.type('Share', '2');
     await browser.click('Show plan');
-    await browser.click('Move the slots');
+    await browser.click('Apply');
     await see('The change has started');
     await go('events');
     await see('PATCH /v1/members/n3');

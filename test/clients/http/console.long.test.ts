@@ -2,19 +2,39 @@
 // console-tour.release.test.ts.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
-import { test } from 'node:test';
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { Browser } from '../../support/browser.ts';
-import { type RunningNode, startCluster } from '../../support/cluster-fixture.ts';
+import {
+  LOOPBACK_SITE,
+  type RunningCluster,
+  type RunningNode,
+  startCluster,
+} from '../../support/cluster-fixture.ts';
+import { fillDisk, smallDisk } from '../../support/small-disk.ts';
 import { requires, toolPath } from '../../support/tools.ts';
 import { until } from '../../support/until.ts';
 
 const BREAK = `document.title = 'broken'`;
 const MARKUP = `<img src=x onerror="${BREAK}"><script>${BREAK}</script>`;
 const FIRST_VIEW_BYTES_MAX = 100_000;
+const DISK_MIB = 128;
 
-test('the console', requires('chromium'), async (t) => {
-  const cluster = await startCluster({ nodes: 3, owner: t });
+/** Starts three nodes, each on a disk of its own. */
+async function startOnSeparateDisks(t: TestContext) {
+  let cluster: RunningCluster | undefined;
+  // The nodes must stop before their disks are removed.
+  t.after(() => cluster?.stop());
+  const disks = await Promise.all([1, 2, 3].map(() => smallDisk(t, DISK_MIB)));
+  const sites = disks.map((disk) => ({ ...LOOPBACK_SITE, directory: join(disk, 'data') }));
+  cluster = await startCluster({ nodes: 3, sites });
+  return { cluster, disks };
+}
+
+test('the console', requires('chromium', 'the right to mount a tmpfs'), async (t) => {
+  const { cluster, disks } = await startOnSeparateDisks(t);
   const [n1] = cluster.nodes as [RunningNode];
   const redis = await cluster.connect(0, { timeoutMs: 60_000 });
   const browser = await Browser.start(toolPath('chromium'));
@@ -120,6 +140,16 @@ test('the console', requires('chromium'), async (t) => {
     equal(await stored('GET', 'user:1'), '{"name":"Bo B"}');
   });
 
+  await t.test('a search for a prefix finds and deletes no key that only contains it', async () => {
+    await redis.send('SET', 'superuser:1', 'x');
+    await browser.type('Search keys', 'user:');
+    await browser.press('Enter');
+    await browser.waitForText('2 keys found');
+    await browser.click('Bulk delete…');
+    equal(await browser.field('Pattern'), 'user:*');
+    await browser.click('Cancel');
+  });
+
   const openKey = async (key: string) => {
     await browser.open(`${n1.httpUrl}/#/data/default/${Buffer.from(key).toString('base64url')}`);
     await browser.page.locator('.key-head h2', { hasText: key }).waitFor();
@@ -181,6 +211,58 @@ test('the console', requires('chromium'), async (t) => {
       await until('the edit is dropped', async () => (await browser.field('Value')) === '23');
     });
   }
+
+  await t.test('invalid JSON is not saved, and the cursor shows the line', async () => {
+    await openKey('document');
+    await browser.type('Value', '[\n  1,\n  tru\n]');
+    await browser.click('Save');
+    await browser.waitForText('Nothing was saved. The cursor is in line 3: tru');
+    equal(await stored('JSON.GET', 'document'), '23');
+    await browser.answer(true, () => browser.click('Reload key'));
+  });
+
+  const planShare = async (node: string, share: string) => {
+    await browser.open(`${n1.httpUrl}/#/nodes/${node}`);
+    await browser.click('Change share…');
+    await browser.type('Share', share);
+    await browser.click('Show plan');
+  };
+
+  await t.test('a change that moves no slots does not offer to move them', async () => {
+    await planShare('n2', '2');
+    await browser.waitForText('No slots would move');
+    match(await browser.text(), /Cancel\s+Apply$/m);
+    await browser.click('Cancel');
+  });
+
+  await t.test('the nodes and the plans show which disk is nearly full', async () => {
+    const body = JSON.stringify({ name: 'files', n: 1 });
+    ok((await fetch(`${n1.httpUrl}/v1/keyspaces`, { method: 'POST', body })).ok);
+    const files = await cluster.connect(0);
+    await files.send('SELECT', 'files');
+    for (let number = 0; number < 150; number++) {
+      equal(await files.send('SET', `file:${number}`, randomBytes(100_000)), 'OK');
+    }
+    await files.close();
+    const freeDisk = await fillDisk(disks[1] as string, 0.1 * DISK_MIB);
+
+    await browser.click('Nodes');
+    await browser.waitForText('Disk used');
+    const cells = browser.page.locator('tr:has(.node-link) td:nth-child(7)');
+    const isShown = async () => /^1?\d%,(8|9)\d%,1?\d%$/.test(`${await cells.allTextContents()}`);
+    await until('only n2 is nearly full', isShown);
+
+    await browser.click('Show plan…');
+    await browser.waitForText('Nothing moves until n4 starts');
+    match(await browser.text(), /n2\s+−[\d.]+ [KM]B\s+128 MB\s+\d+ MB \([89]\d%\).*n4\s+\+[\d.]+ MB/s);
+    await browser.click('Close');
+
+    await planShare('n2', '100');
+    await browser.waitForText('But the disk of n2 lacks');
+    match(await browser.text(), /slots would move, about [\d.]+ MB.*Move the slots anyway/s);
+    await browser.click('Cancel');
+    await freeDisk();
+  });
 
   await t.test('the command line completes, quotes and recalls', async () => {
     await browser.click('Command line');

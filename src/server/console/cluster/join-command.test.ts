@@ -9,9 +9,11 @@ function flagsFor(
   host: string,
   ports: Readonly<Record<string, number>>,
   protection = OPEN,
+  dataCenter = 'dc1',
 ): string {
   const members = Object.entries(ports).map(([name, port]) => ({
     name,
+    dataCenter,
     isAlive: true,
     clientAddress: `${host}:${port}`,
     httpAddress: `${host}:${port + 1_000}`,
@@ -55,5 +57,16 @@ test('a node of a secure cluster gets the files that it needs', () => {
   equal(
     flagsFor('a.test', { n1: 7001 }, { hasTls: true, hasPassword: true }),
     'npx kvorum init --add HOST:7001 --out cluster',
+  );
+});
+
+test('a node joins in the data center of the first live machine', () => {
+  equal(
+    flagsFor('127.0.0.1', { n1: 7001 }, OPEN, 'east'),
+    '--node-id n2 --listen 127.0.0.1:7002 --dc east --join 127.0.0.1:7001',
+  );
+  equal(
+    flagsFor('a.test', { n1: 7001 }, { hasTls: true, hasPassword: true }, 'east'),
+    'npx kvorum init --add HOST:7001@east --out cluster',
   );
 });

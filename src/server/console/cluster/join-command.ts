@@ -7,12 +7,15 @@ import { countMachines, listProcesses, machineOf } from './machines.ts';
 const PORT_STEP = 10;
 /** The default ports for Redis, HTTP and peers, relative to that of `--listen`. */
 const PORT_OFFSETS = [0, 1_000, 2_000];
+const DEFAULT_DATA_CENTER = 'dc1';
 const LOOPBACK = /^(127\.[\d.]+|localhost|\[::1\]):\d+$/;
 
 export interface JoinCommand {
   readonly command: string;
   /** Says where to run the command. */
   readonly note: string;
+  /** The node that the command would add. */
+  readonly node: { readonly name: string; readonly dataCenter: string };
 }
 
 /** What the console knows of the cluster's protection, from its own connection. */
@@ -41,12 +44,16 @@ export function suggestJoinCommand(
   const names = members.map(({ name }) => name);
   let number = countMachines(members) + 1;
   while (names.includes(`n${number}`)) number += 1;
+  const node = { name: `n${number}`, dataCenter: alive[0]?.dataCenter ?? DEFAULT_DATA_CENTER };
+  const namesDataCenter = node.dataCenter !== DEFAULT_DATA_CENTER;
   if (protection.hasTls) {
-    const command = `npx kvorum init --add ${listen} --out cluster`;
-    return { command, note: isLocal ? INIT_NOTE : `HOST is the new machine. ${INIT_NOTE}` };
+    const host = namesDataCenter ? `${listen}@${node.dataCenter}` : listen;
+    const command = `npx kvorum init --add ${host} --out cluster`;
+    return { command, node, note: isLocal ? INIT_NOTE : `HOST is the new machine. ${INIT_NOTE}` };
   }
   const flags = [
-    `--node-id n${number} --listen ${listen}`,
+    `--node-id ${node.name} --listen ${listen}`,
+    ...(namesDataCenter ? [`--dc ${node.dataCenter}`] : []),
     ...(processes > 1 ? [`--processes ${processes}`] : []),
     `--join ${seeds.join(',')}`,
     ...listAccessFlags(protection, isLocal),
@@ -57,6 +64,7 @@ export function suggestJoinCommand(
   const files = ' Give it the password file of the other nodes, and their secret if they have one.';
   return {
     command: `npx kvorum start ${flags.join(' ')}`,
+    node,
     note: protection.hasPassword ? `${place}${files}` : place,
   };
 }

@@ -12,6 +12,7 @@ import { useLoaded } from '../ui/hooks.ts';
 import { table } from '../ui/table.ts';
 import { type Child, input, p } from '../ui/tags.ts';
 import { describeTransfer, isDown, mayBeRunning } from './advice.ts';
+import type { JoinCommand } from './join-command.ts';
 
 interface Change {
   readonly name: string;
@@ -97,7 +98,8 @@ function ChangeDialog({ name, title, warning, plan, request, query }: Change): C
       return undefined;
     }
   };
-  const moveText = risks.length > 0 ? 'Move the slots anyway' : 'Move the slots';
+  const usualText = preview.data?.slots === 0 ? 'Apply' : 'Move the slots';
+  const moveText = risks.length > 0 ? `${usualText} anyway` : usualText;
   return dialog({
     title,
     submit,
@@ -112,6 +114,25 @@ function ChangeDialog({ name, title, warning, plan, request, query }: Change): C
   });
 }
 
+/** Shows what the join of a node would move. The node itself starts the change. */
+export function AdditionDialog({ name, dataCenter }: JoinCommand['node']): Child {
+  const add = { name, host: name, rack: 'rack1', dataCenter };
+  const preview = useLoaded(() => sendJson<PlanResponse>('POST', '/v1/plan', { add }), []);
+  const describe = (plan: PlanResponse) => [
+    p(describeMigration(plan)),
+    diskTable(plan),
+    plan.warnings.map((warning) => notice('warning', `Afterwards ${warning}`)),
+    plan.shortages?.map((shortage) => notice('warning', `But ${shortage}.`)),
+    p(`Nothing moves until ${name} starts. It checks the room on its own disk before it joins.`),
+  ];
+  return dialog({
+    title: `Add ${name}`,
+    body: whenLoaded(preview, describe),
+    submitText: undefined,
+    submit: async () => undefined,
+  });
+}
+
 export function describeMigration({ slots, bytes }: Pick<PlanResponse, 'slots' | 'bytes'>): string {
   if (slots === 0) return 'No slots would move.';
   if (bytes === 0) return `${formatAmount(slots, 'slot')} would move without copying any data.`;
@@ -122,17 +143,28 @@ export function describeMigration({ slots, bytes }: Pick<PlanResponse, 'slots' |
 /** Returns the table of each node's disk before and after a plan, if the plan moves data. */
 export function diskTable({ disks = [] }: Pick<PlanResponse, 'disks'>): Child {
   if (disks.every(({ changeBytes }) => changeBytes === 0)) return null;
-  const sizeColumn = (title: string, field: 'totalBytes' | 'usedBytes' | 'usedBytesAfter') => {
-    const cell = ({ [field]: bytes }: (typeof disks)[number]) => {
-      return bytes === undefined ? '–' : formatSize(bytes);
+  const usageColumn = (title: string, field: 'usedBytes' | 'usedBytesAfter') => {
+    const cell = ({ [field]: bytes, totalBytes }: (typeof disks)[number]) => {
+      if (bytes === undefined || !totalBytes) return '–';
+      return `${formatSize(bytes)} (${Math.round((100 * bytes) / totalBytes)}%)`;
     };
     return { title, kind: 'number', cell } as const;
   };
   return table(disks, [
     { title: 'Node', cell: ({ node }) => node },
-    sizeColumn('Disk', 'totalBytes'),
-    sizeColumn('Used before', 'usedBytes'),
-    sizeColumn('Used after', 'usedBytesAfter'),
+    {
+      title: 'Change',
+      kind: 'number',
+      cell: ({ changeBytes }) =>
+        `${changeBytes < 0 ? '−' : '+'}${formatSize(Math.abs(changeBytes))}`,
+    },
+    {
+      title: 'Disk',
+      kind: 'number',
+      cell: ({ totalBytes }) => (totalBytes === undefined ? '–' : formatSize(totalBytes)),
+    },
+    usageColumn('Used before', 'usedBytes'),
+    usageColumn('Used after', 'usedBytesAfter'),
   ]);
 }
 

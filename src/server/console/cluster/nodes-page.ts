@@ -7,6 +7,7 @@ import { type Cluster, useCluster, useUser } from '../shell/contexts.ts';
 import { formatCount, formatDuration, formatPercent, formatSize } from '../text/formatting.ts';
 import {
   ABSENCE_TEXTS,
+  action,
   CopyText,
   card,
   empty,
@@ -15,6 +16,7 @@ import {
   notice,
   page,
 } from '../ui/components.ts';
+import { openDialog } from '../ui/dialog.ts';
 import { type Column, table } from '../ui/table.ts';
 import { a, type Child, code, div, section, use } from '../ui/tags.ts';
 import { autoscalingCard, largeCommandsCard, transactionsCard } from './activity-cards.ts';
@@ -29,7 +31,7 @@ import {
 } from './history-charts.ts';
 import { suggestJoinCommand } from './join-command.ts';
 import { formatClusterSize, listProcesses, machineOf } from './machines.ts';
-import { memberActions, transferCards } from './membership.ts';
+import { AdditionDialog, memberActions, transferCards } from './membership.ts';
 import { nodeLink, reportOf, statePill } from './node-marks.ts';
 
 export function NodesPage({ route: [name] }: { readonly route: readonly string[] }): Child {
@@ -38,8 +40,9 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
   const { history, recent, rangeButtons } = useHistory();
   if (name) return use(NodePage, { name, history, recent, rangeButtons, key: name });
   const protection = { hasTls: location.protocol === 'https:', hasPassword: isLoggedIn() };
-  const { command, note } = suggestJoinCommand(cluster.status.members, protection);
+  const { command, node, note } = suggestJoinCommand(cluster.status.members, protection);
   const joining = `${note} Slots migrate to the node without interrupting clients.`;
+  const showPlan = action('Show plan…', () => openDialog(AdditionDialog, node));
   return page(
     {
       title: 'Nodes',
@@ -54,7 +57,11 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
       { class: 'grid' },
       nodeCharts(cluster, history, ['requests', 'cpu', 'diskReads', 'cacheHits']),
     ),
-    isAdmin && card({ title: 'Add a node', note: joining }, use(CopyText, { text: command })),
+    isAdmin &&
+      card(
+        { title: 'Add a node', note: joining, actions: showPlan },
+        use(CopyText, { text: command }),
+      ),
   );
 }
 
@@ -88,6 +95,7 @@ export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined)
     { title: 'Release', from: 'wide', cell: ({ report }) => report?.release ?? '–' },
     figure('Keys', ({ storedKeys }) => storedKeys, formatCount),
     figure('On disk', ({ dataBytes }) => dataBytes, formatSize),
+    figure('Disk used', computeDiskPercent, formatPercent),
     figure(
       'Requests / s',
       (_, point) => point && point.reads + point.writes,
@@ -104,6 +112,11 @@ export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined)
       'medium',
     ),
   ]);
+}
+
+/** Returns how full the node's file system is, with the files of other programs. */
+function computeDiskPercent({ disk }: NodeReport): number | undefined {
+  return disk && Math.round(100 * (1 - disk.freeBytes / disk.totalBytes));
 }
 
 type NodePageProps = ReturnType<typeof useHistory> & { readonly name: string };

@@ -163,7 +163,7 @@ function renderProgress(scan: KeyScan, refresh: () => void): Child {
   return [
     share === 1 &&
       count === 0 &&
-      empty('search', pattern === '*' ? 'There are no keys yet' : 'No key matches'),
+      empty('search', pattern === '*' ? 'There are no keys yet' : `No key matches ${pattern}`),
     div(
       { class: 'scan' },
       span({ role: 'status', 'aria-busy': isRunning }, text),

@@ -8,6 +8,7 @@ import {
   indentedJson,
   locateSyntaxError,
   patternOfDeletion,
+  patternOfSearch,
   textOfBytes,
   visiblePieces,
 } from './value-text.ts';
@@ -74,4 +75,9 @@ test('a syntax error is found by its line and column, even if they are out of ra
 
 test('a bulk delete takes a searched text as a prefix, and a pattern as it is', () => {
   deepEqual(['user:', '*:old', ''].map(patternOfDeletion), ['user:*', '*:old', '']);
+});
+
+test('a search takes a text that ends in a colon as a prefix, unless it begins with one', () => {
+  const patterns = ['user:', 'user', ':cart:', 'user:?'].map(patternOfSearch);
+  deepEqual(patterns, ['user:*', '*user*', '*:cart:*', 'user:?']);
 });

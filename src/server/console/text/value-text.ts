@@ -30,10 +30,14 @@ export function escapeGlob(text: string): string {
   return text.replace(/[*?[\]\\]/g, '\\$&');
 }
 
-/** Returns the pattern for a search: a glob as it is, or else a match anywhere in the name. */
+/**
+ * Returns the pattern for a search. A glob stays as it is. A text that ends in a colon is a prefix,
+ * like a folder of the key tree, and any other text matches anywhere in the name.
+ */
 export function patternOfSearch(search: string): string {
   if (search === '') return '*';
-  return GLOB_MARK.test(search) ? search : `*${search}*`;
+  if (GLOB_MARK.test(search)) return search;
+  return /^[^:].*:$/s.test(search) ? `${search}*` : `*${search}*`;
 }
 
 /** Returns the pattern that a bulk delete offers after a search. A plain text is a prefix. */

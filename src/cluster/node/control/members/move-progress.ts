@@ -121,13 +121,13 @@ export class MoveProgress {
     const { initialTopology, sinceMs } = this.#plan;
     const { topology } = this.#map;
     const reports = this.#survey.listReports();
-    const moves = movesIn(topology);
+    const moves = listReportedMoves(topology);
     const bytes = estimateMigration(topology, reports);
     const receivers = reports.filter((report) => sumOver(report, 'filling', 'slots') > 0);
     // Without a rate from the receivers, the slots that have advanced give an average.
     const tookMs = Math.max(1, this.#clock.monotonicMs() - sinceMs);
     const unfinished = slotsLeftOf(moves);
-    const slotsDone = slotsLeftOf(movesIn(initialTopology)) - unfinished;
+    const slotsDone = slotsLeftOf(listReportedMoves(initialTopology)) - unfinished;
     const copied = (bytes?.done ?? 0) - (estimateMigration(initialTopology, reports)?.done ?? 0);
     const average = slotsDone > 0 && copied > 0 ? Math.round((1_000 * copied) / tookMs) : undefined;
     const bytesPerSecond = sum(receivers.map((report) => report.bytesPerSecond)) || average;
@@ -159,7 +159,7 @@ export class MoveProgress {
   /** Estimates what the plan of a hypothetical topology would migrate. */
   previewOf(topology: PlacedTopology): Omit<MovePreview, 'warnings' | 'copyLoss' | 'partitions'> {
     const reports = this.#survey.listReports();
-    const moves = movesIn(topology);
+    const moves = listReportedMoves(topology);
     const copies = listCopies(topology);
     const bytes = estimatePlannedBytes(copies, reports);
     const waiting = waitingIn(moves, topology);
@@ -273,6 +273,18 @@ function movesIn(topology: PlacedTopology): Move[] {
   return measuredKeyspaces(topology).flatMap(({ keyspace }) => listMoves(topology, keyspace));
 }
 
+/**
+ * Like movesIn(). A plan may only reorder the nodes of each slot, which moves nothing but the
+ * keyspaces with fewer copies. The keyspace with the fewest is then reported.
+ */
+function listReportedMoves(topology: PlacedTopology): Move[] {
+  const moves = movesIn(topology);
+  if (moves.length > 0) return moves;
+  return measuredKeyspaces(topology).flatMap(({ represented }) => {
+    return listMoves(topology, keyspaceWithFewestReplicas(represented));
+  });
+}
+
 /** Groups keyspaces that migrate alike, and picks one per group on which to measure progress. */
 function measuredKeyspaces({ configured, layouts, placement }: PlacedTopology) {
   const hasHome = ({ number }: Keyspace) =>
@@ -294,4 +306,8 @@ function measuredKeyspaces({ configured, layouts, placement }: PlacedTopology) {
 
 function keyspaceWithMostReplicas(keyspaces: readonly Keyspace[]): Keyspace {
   return keyspaces.reduce((a, b) => (b.n > a.n ? b : a));
+}
+
+function keyspaceWithFewestReplicas(keyspaces: readonly Keyspace[]): Keyspace {
+  return keyspaces.reduce((a, b) => (b.n < a.n ? b : a));
 }
