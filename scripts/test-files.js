@@ -16,7 +16,7 @@ const ISOLATED = /^(test(?!\/differential)|bench|src\/\w+\/(host|cli|client|merg
 const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^import .*\bmock\b.* 'node:test'|refuseLargeAllocations/m;
 /** These files mostly wait for other processes, so a shared process would gain nothing. */
-const STARTS_PROCESSES = /\/mutant-hunt\.ts';$/m;
+const STARTS_PROCESSES = /\/(expect-killed|mutant-hunt)\.ts';$/m;
 /** A long file takes about this many times as long as a quick file. */
 const LONG_FILE_WEIGHT = 8;
 /** Tests that use only simulated time or no time at all. */

@@ -37,5 +37,8 @@ jobs:
           init-shell: none
       - run: bash .ci/run
         timeout-minutes: 60
+        env:
+          # The run includes the mutants of the files that have changed since this commit.
+          TEST_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       - if: github.ref_type == 'tag'
         run: bash .ci/run release
