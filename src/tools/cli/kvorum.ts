@@ -18,6 +18,8 @@ import { adaptCommands } from './terminal/suggested-commands.ts';
 interface CommandRow {
   readonly name: string;
   readonly summary: string;
+  /** Whether the command may change keys with several requests, and fail between them. */
+  readonly hasManyWrites?: boolean;
   readonly load: () => Promise<(command: Command) => void>;
 }
 
@@ -105,6 +107,7 @@ const COMMANDS: readonly CommandRow[] = [
   {
     name: 'restore',
     summary: 'restore keys from a backup',
+    hasManyWrites: true,
     load: async () => (await import('./backup/restore.ts')).defineRestore,
   },
   {
@@ -125,6 +128,7 @@ const COMMANDS: readonly CommandRow[] = [
   {
     name: 'del',
     summary: 'delete keys',
+    hasManyWrites: true,
     load: async () => (await import('./keys/del.ts')).defineDel,
   },
   {
@@ -135,6 +139,7 @@ const COMMANDS: readonly CommandRow[] = [
   {
     name: 'import',
     summary: 'import keys from Redis, an RDB file or an export',
+    hasManyWrites: true,
     load: async () => (await import('./import/import.ts')).defineImport,
   },
   {
@@ -271,7 +276,8 @@ async function usageError(error: CommanderError): Promise<Error> {
 
 async function commandError(error: unknown): Promise<unknown> {
   const { adaptError } = await import('./terminal/command-errors.ts');
-  return adaptError(error, { command: process.argv[2], environment: process.env });
+  const { hasManyWrites = false } = COMMANDS.find(({ name }) => name === process.argv[2]) ?? {};
+  return adaptError(error, { hasManyWrites, environment: process.env });
 }
 
 function handleOutputError(error: Error): void {

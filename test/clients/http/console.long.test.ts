@@ -254,7 +254,10 @@ test('the console', requires('chromium', 'the right to mount a tmpfs'), async (t
 
     await browser.click('Show plan…');
     await browser.waitForText('Nothing moves until n4 starts');
-    match(await browser.text(), /n2\s+−[\d.]+ [KM]B\s+128 MB\s+\d+ MB \([89]\d%\).*n4\s+\+[\d.]+ MB/s);
+    match(
+      await browser.text(),
+      /n2\s+−[\d.]+ [KM]B\s+128 MB\s+\d+ MB \([89]\d%\).*n4\s+\+[\d.]+ MB/s,
+    );
     await browser.click('Close');
 
     await planShare('n2', '100');

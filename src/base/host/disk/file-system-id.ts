@@ -1,8 +1,8 @@
 // Identifies the file system of a directory, so that a plan can add up the nodes that share its
 // free space.
 //
-// stat() reports another device for each subvolume of btrfs. The mount table of Linux has the device
-// of the whole file system, also in a container, so it takes precedence.
+// stat() reports another device for each subvolume of btrfs. The mount table of Linux has the
+// device of the whole file system, also in a container, so it takes precedence.
 
 import { createHash } from 'node:crypto';
 import { open, readFile, stat } from 'node:fs/promises';

@@ -6,19 +6,17 @@ import { explainHiddenCharacters } from '../../config/user-sources.ts';
 
 /** A node says this of a request that it has refused. */
 const NOTHING_DONE = /^Nothing was done\. /;
-/** The earlier requests of these commands may have changed keys. */
-const COMMANDS_WITH_MANY_WRITES = ['del', 'import', 'restore'];
 
 interface Invocation {
-  readonly command: string | undefined;
+  /** Whether earlier requests of the command may have changed keys. */
+  readonly hasManyWrites: boolean;
   readonly environment: NodeJS.ProcessEnv;
 }
 
 /** Returns the error to print. */
-export function adaptError(error: unknown, { command = '', environment }: Invocation): unknown {
+export function adaptError(error: unknown, { environment, hasManyWrites }: Invocation): unknown {
   if (!(error instanceof KvorumError)) return error;
-  const hasWritten = COMMANDS_WITH_MANY_WRITES.includes(command);
-  const fix = hasWritten ? error.fix.replace(NOTHING_DONE, '') : error.fix;
+  const fix = hasManyWrites ? error.fix.replace(NOTHING_DONE, '') : error.fix;
   const cause = error.cause ?? explainRefusedLogin(error, environment);
   return new KvorumError(error.code, error.message, fix, cause);
 }
