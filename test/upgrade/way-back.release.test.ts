@@ -171,7 +171,7 @@ class RestartClients {
   /** Each query must count every document that was written before it. */
   async #queryDuring(nodes: Record<'writer' | 'reader', RunningNode>, action: () => Promise<void>) {
     const writer = new Redis(nodes.writer.port, '127.0.0.1');
-    const reader = new Redis(nodes.reader.port, '127.0.0.1');
+    const reader = new Redis(nodes.reader.port, '127.0.0.1', { protocol: 2 });
     let isDone = false;
     const keepQuerying = async () => {
       while (!isDone) {
