@@ -145,6 +145,7 @@ const NODE_INTERFACE = [
   'src/dynamo/replication/repair/repair-scheduler.ts',
   'src/cluster/node/search/index-definitions.ts',
   'src/cluster/node/search/search-indexes.ts',
+  'src/cluster/node/search/used-fields.ts',
   'src/cluster/node/served-requests.ts',
   'src/cluster/node/server-link.ts',
   'src/cluster/node/status.ts',

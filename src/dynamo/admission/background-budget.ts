@@ -24,8 +24,10 @@ const WEIGHTS = {
   sweep: 8,
   /** Lists changes for the change feed, and must keep up with writes. */
   feed: 8,
-  /** Runs queries, and updates the search indexes for which they wait. */
+  /** Runs queries, and builds and updates search indexes. */
   search: 8,
+  /** Updates the search indexes for which queries wait, and must be faster than the writes. */
+  'search-catch-up': 48,
   /** Compares and repairs replicas, and delivers hints. */
   repair: 4,
   /** Finds expired keys and fields, and measures keys for eviction. */

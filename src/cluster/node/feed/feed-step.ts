@@ -218,7 +218,9 @@ async function* emit(
   keys: readonly ChangedKey[],
   isRefused?: Selection['isRefused'],
 ): AsyncGenerator<KeyEvent, ChangedKey | undefined> {
-  for (let done = 0, count = FIRST_READ_KEYS; done < keys.length; ) {
+  // On a busy node, each further round trip would keep the clients of an urgent reader waiting.
+  const firstCount = events.participants.mayHurry ? LISTED_KEYS_MAX : FIRST_READ_KEYS;
+  for (let done = 0, count = firstCount; done < keys.length; ) {
     const states = await readMonotonically(events.participants, keys.slice(done, done + count));
     for (const index of states.keys()) {
       for await (const event of events.of(states, index)) {

@@ -85,7 +85,12 @@ export class DatabaseIndexes {
         if (index.overflow && this.#isResting(index, 'query')) throw index.overflow.error;
         await this.#startBuild(index).wait(checkWait);
       }
-      await this.#requestPass().wait(checkWait);
+      this.#shared.waitingCount += 1;
+      try {
+        await this.#requestPass().wait(checkWait);
+      } finally {
+        this.#shared.waitingCount -= 1;
+      }
     } while (!this.isReady(index));
     return index.documents.index;
   }

@@ -2,6 +2,7 @@
 // follower keeps the documents current (index-follower.ts).
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
+import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import type { Source } from '../../../parts/search/source.ts';
 import type { IndexRecord } from '../../topology/index-records.ts';
@@ -107,17 +108,20 @@ export class HeldIndex {
   };
 
   /** Replaces or removes a document. Only one call may run at a time. */
-  async apply(key: string, content: KeyContent): Promise<void> {
-    const { counters, steps } = this.#context;
+  *apply(key: string, content: KeyContent): Steps<void> {
+    const { counters } = this.#context;
     const documents = this.#documents;
-    const own = content?.type === this.definition.keyType ? content : undefined;
-    try {
+    const steps = documents.apply(
+      key,
+      content?.type === this.definition.keyType ? content : undefined,
+    );
+    let step = steps.next();
+    for (; !step.done; step = steps.next()) {
+      yield;
       // The terms of one document can take twenty times its size.
-      if (!(await steps.run(documents.apply(key, own), () => this.#checkKept(documents)))) return;
-    } catch (error) {
-      if (error === CLOSED) return;
-      throw error;
+      if (!this.#isKept(documents)) return;
     }
+    if (!step.value) return;
     counters.changes += 1;
     this.#unsavedCount += 1;
     this.#options.onResized(this);
@@ -198,10 +202,14 @@ export class HeldIndex {
     await this.#removeFile();
   }
 
-  /** Throws CLOSED if the documents have been given up, as for their size. */
-  #checkKept(documents: IndexedDocuments): void {
+  /** Counts the memory of the documents, and returns false if they have been given up. */
+  #isKept(documents: IndexedDocuments): boolean {
     this.#options.onResized(this);
-    if (this.#isClosed || documents !== this.#documents) throw CLOSED;
+    return !this.#isClosed && documents === this.#documents;
+  }
+
+  #checkKept(documents: IndexedDocuments): void {
+    if (!this.#isKept(documents)) throw CLOSED;
   }
 
   /** A save keeps the documents that writes replace meanwhile. They may take half of the room. */

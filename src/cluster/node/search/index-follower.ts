@@ -12,8 +12,10 @@
 
 import { assert } from '../../../base/assert.ts';
 import { hasCode } from '../../../base/errors.ts';
-import type { FeedReader } from '../feed/change-feed.ts';
+import type { Steps } from '../../../parts/datatypes/steps.ts';
+import type { FeedReader, PositionEvent } from '../feed/change-feed.ts';
 import { type Cursor, takeOlderCursor } from '../feed/cursor.ts';
+import type { StepEvent } from '../feed/feed-step.ts';
 import { Patience } from '../feed/patience.ts';
 import { readDocuments } from './document-reads.ts';
 import { DocumentDecoder, type KeyContent } from './documents.ts';
@@ -24,12 +26,21 @@ import type { SearchContext } from './search-context.ts';
 
 const REREAD_KEYS_MAX = 1_000;
 
+/** The events of one step of the feed, which have a few megabytes. */
+interface FetchedStep {
+  readonly routes: IndexRoutes<HeldIndex>;
+  readonly events: readonly StepEvent[];
+  readonly position: PositionEvent;
+}
+
 /** The methods that change the cursor or the documents must run one at a time, except remove(). */
 export class IndexFollower {
   /** The cluster time of the latest step that has succeeded. */
   steppedMs = 0;
   /** Whether the latest pass has gone on without a reachable member. */
   hasStragglers = false;
+  /** The number of queries that wait for a pass. */
+  waitingCount = 0;
   /** Grows whenever the cursor goes back. */
   generation = 0;
   readonly #context: SearchContext;
@@ -109,7 +120,8 @@ export class IndexFollower {
   /** Reads keys whose changes the cursor does not show. Rejects like runPass(). */
   async reread(keys: readonly string[], checkActive: () => void): Promise<void> {
     const routes = this.#routes;
-    const visit = (key: string, content: KeyContent) => this.#apply(routes, key, content);
+    const visit = (key: string, content: KeyContent) =>
+      this.#run(this.#apply(routes, key, content));
     for (let from = 0; from < keys.length; from += REREAD_KEYS_MAX) {
       const some = keys.slice(from, from + REREAD_KEYS_MAX);
       await readDocuments(this.#context, { routes, keys: some, visit, checkActive });
@@ -121,48 +133,76 @@ export class IndexFollower {
     return this.#knownRoutes;
   }
 
+  /** The members work on the next step while this node indexes the documents of a step. */
   async #runSteps(checkActive: () => void): Promise<number> {
     const patience = new Patience(this.#context.clock);
+    let ahead: Promise<FetchedStep> | undefined;
+    const takeStep = async () => {
+      const fetching = ahead ?? this.#fetch(this.#cursor, patience);
+      ahead = undefined;
+      try {
+        return await fetching;
+      } catch (error) {
+        if (hasCode(error, 'CURSOR_EXPIRED')) this.restart();
+        throw error;
+      }
+    };
     let stepCount = 0;
     while (this.#indexes.size > 0 && (stepCount === 0 || this.#cursor?.pass !== undefined)) {
       await this.#removeExpired();
-      await retryRead(this.#context, () => this.#step(patience, checkActive), checkActive);
+      const step = await retryRead(this.#context, takeStep, checkActive);
+      if (step.position.cursor.pass !== undefined) {
+        ahead = this.#fetch(step.position.cursor, patience);
+        // Its failure is handled when the step is taken.
+        void Promise.allSettled([ahead]);
+      }
+      await this.#run(this.#applyStep(step, checkActive));
       stepCount += 1;
     }
     return stepCount;
   }
 
-  async #step(patience: Patience, checkActive: () => void): Promise<void> {
-    const { counters, feed, steps, view } = this.#context;
-    if (this.#indexes.size === 0) return;
+  async #fetch(cursor: Cursor | undefined, patience: Patience): Promise<FetchedStep> {
     const routes = this.#routes;
+    const events: StepEvent[] = [];
+    for await (const event of this.#context.feed.step({ ...routes.reader, patience }, cursor)) {
+      if (event.kind === 'position') return { routes, events, position: event };
+      events.push(event);
+    }
+    assert(false, 'a step ends with its position');
+  }
+
+  /** It may be given up only between two keys, because an index cannot undo a part of a change. */
+  *#applyStep({ events, position, routes }: FetchedStep, checkActive: () => void): Steps<void> {
+    const { counters, view } = this.#context;
     const decoder = new DocumentDecoder(routes);
-    try {
-      for await (const event of feed.step({ ...routes.reader, patience }, this.#cursor)) {
-        if (event.kind === 'key') {
-          const content = await steps.run(decoder.decode(event, view.wallMs()), checkActive);
-          await this.#apply(routes, event.key.toString('latin1'), content);
-        } else if (event.kind === 'pages') {
-          decoder.addPages(event);
-        } else if (event.kind === 'reset') {
-          counters.copies += this.#indexes.size;
-          this.restart();
-        } else {
-          this.#cursor = event.cursor;
-          this.hasStragglers = event.hasStragglers === true;
-        }
+    for (const event of events) {
+      checkActive();
+      if (event.kind === 'key') {
+        const content = yield* decoder.decode(event, view.wallMs());
+        yield* this.#apply(routes, event.key.toString('latin1'), content);
+        yield;
+      } else if (event.kind === 'pages') {
+        decoder.addPages(event);
+      } else {
+        counters.copies += this.#indexes.size;
+        this.restart();
       }
-      this.steppedMs = view.wallMs();
-    } catch (error) {
-      if (hasCode(error, 'CURSOR_EXPIRED')) this.restart();
-      throw error;
+    }
+    this.#cursor = position.cursor;
+    this.hasStragglers = position.hasStragglers === true;
+    this.steppedMs = view.wallMs();
+  }
+
+  *#apply(routes: IndexRoutes<HeldIndex>, key: string, content: KeyContent): Steps<void> {
+    for (const index of routes.find(key)) {
+      if (this.#indexes.has(index)) yield* index.apply(key, content);
     }
   }
 
-  async #apply(routes: IndexRoutes<HeldIndex>, key: string, content: KeyContent): Promise<void> {
-    for (const index of routes.find(key)) {
-      if (this.#indexes.has(index)) await index.apply(key, content);
-    }
+  #run(steps: Steps<void>): Promise<void> {
+    const context = this.#context;
+    return (this.waitingCount > 0 ? context.awaitedSteps : context.steps).run(steps);
   }
 
   /** The feed reports an expired key only after its purge, which waits for all replicas. */

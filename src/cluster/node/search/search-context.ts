@@ -1,7 +1,7 @@
 // What the parts of search share, and how their computations take turns with other work.
 
 import type { Clock, Disk } from '../../../base/host/host.ts';
-import type { BackgroundBudget } from '../../../dynamo/admission/background-budget.ts';
+import type { BackgroundBudget, WorkKind } from '../../../dynamo/admission/background-budget.ts';
 import type { BaseContext } from '../../../dynamo/replication/replica/base-context.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -17,6 +17,8 @@ export interface SearchDependencies extends BaseContext {
 
 export interface SearchContext extends SearchDependencies {
   readonly steps: StepRunner;
+  /** Runs the updates for which queries wait, with a larger share of the time. */
+  readonly awaitedSteps: StepRunner;
   readonly counters: SearchCounters;
   /** Throws CLOSED if the node is stopping. */
   readonly checkOpen: () => void;
@@ -37,16 +39,23 @@ export interface SearchCounters {
   overflows: number;
 }
 
-/** The longest run of steps without a turn of the background budget. */
+/** The usual run of steps without a turn of the background budget. */
 const SLICE_MS = 1;
+/**
+ * Under many writes, a turn comes only once in a long tick. The updates for which queries wait then
+ * run for a multiple of the time that they have waited, or the writes would outrun them.
+ */
+const CATCH_UP_SLICE = { waitFactor: 2, msMax: 100 };
 
-/** Runs all queries and index updates of a node within one share of its time. */
+/** Runs queries or index updates within the share of a node's time for one kind of work. */
 export class StepRunner {
   readonly #clock: Clock;
   readonly #budget: BackgroundBudget;
+  readonly #kind: WorkKind;
   #sliceEndMs = 0;
 
-  constructor({ budget, clock }: BaseContext) {
+  constructor({ budget, clock }: BaseContext, kind: WorkKind) {
+    this.#kind = kind;
     this.#clock = clock;
     this.#budget = budget;
   }
@@ -68,7 +77,11 @@ export class StepRunner {
   }
 
   async takeTurn(): Promise<void> {
-    await this.#budget.turn('search');
-    this.#sliceEndMs = this.#clock.monotonicMs() + SLICE_MS;
+    const askedMs = this.#clock.monotonicMs();
+    await this.#budget.turn(this.#kind);
+    const nowMs = this.#clock.monotonicMs();
+    const { msMax, waitFactor } = CATCH_UP_SLICE;
+    const grownMs = this.#kind === 'search-catch-up' ? waitFactor * (nowMs - askedMs) : 0;
+    this.#sliceEndMs = nowMs + Math.max(SLICE_MS, Math.min(grownMs, msMax));
   }
 }

@@ -98,7 +98,8 @@ export class SearchIndexes {
     this.#context = {
       ...dependencies,
       counters: { passes: 0, copies: 0, loads: 0, saves: 0, changes: 0, overflows: 0 },
-      steps: new StepRunner(dependencies),
+      steps: new StepRunner(dependencies, 'search'),
+      awaitedSteps: new StepRunner(dependencies, 'search-catch-up'),
       checkOpen: () => {
         if (this.#isClosed) throw CLOSED;
       },
