@@ -12,9 +12,11 @@
 //
 // A connection writes its replies in order. So only its oldest running query may get the turn.
 
+import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../base/host/host.ts';
 import type { SharedBudget } from '../../base/shared-budget.ts';
+import { commandLimits } from '../../parts/datatypes/command-memory.ts';
 
 /** The fractions of the budget for the queries without the turn, and for open cursors. */
 const COMMON_SHARE = 1 / 8;
@@ -42,8 +44,11 @@ export interface ResultReservation {
   readonly hasRoom: boolean;
   /** Counts bytes that are already allocated. A negative number releases bytes. */
   add(bytes: number): void;
-  /** Resolves when the result may grow, or has been released. Rejects with OVERLOADED. */
-  waitForRoom(): Promise<void>;
+  /**
+   * Resolves when the result may grow, or has been released, and then adds `expectedBytes`, which
+   * the caller is about to allocate. Rejects with OVERLOADED.
+   */
+  waitForRoom(expectedBytes?: number): Promise<void>;
   /** Records that the result is complete. Its bytes still count. */
   finish(): void;
   /** Releases all bytes. Later calls of any method have no effect. */
@@ -71,6 +76,7 @@ interface Account {
 }
 
 interface Wait extends PromiseWithResolvers<void> {
+  readonly expectedBytes: number;
   readonly endMs: number;
 }
 
@@ -117,7 +123,7 @@ export class ResultMemory {
         return hasRoom();
       },
       add: (bytes) => this.#add(account, bytes),
-      waitForRoom: () => this.#waitForRoom(account),
+      waitForRoom: (expectedBytes = 0) => this.#waitForRoom(account, expectedBytes),
       finish: () => this.#finish(account),
       release: () => {
         this.#add(account, -account.bytes);
@@ -148,12 +154,16 @@ export class ResultMemory {
   }
 
   /** Gives the query the turn if it needs the turn, and no other query has a claim to it. */
-  #hasRoom(account: Account): boolean {
-    if (account.bytes <= SMALL_RESULT_BYTES) return true;
+  #hasRoom(account: Account, expectedBytes = 0): boolean {
+    if (account.bytes + expectedBytes <= SMALL_RESULT_BYTES) return true;
     const { bytes, bytesMax, isSpent } = this.#budget;
     const { queries } = account;
+    // The budget does not depend on `--memory`, so a small node uses only a part of it.
+    const { replyBytesMax } = commandLimits();
+    const usableBytes = Math.min(bytesMax, 2 * replyBytesMax);
     if (account.isCommon) {
-      if (!isSpent && account.bytes < COMMON_SHARE * bytesMax - this.#commonBytes) return true;
+      const freeBytes = COMMON_SHARE * usableBytes - this.#commonBytes - expectedBytes;
+      if (!isSpent && account.bytes + expectedBytes < freeBytes) return true;
       const isOldest = queries.running.values().next().value === account;
       if (this.#turn !== undefined || !isOldest) return false;
       this.#turn = account;
@@ -162,13 +172,22 @@ export class ResultMemory {
       account.isCommon = false;
     }
     const leavingBytes = bytes - queries.largeBytes - this.#commonBytes - this.#cursorBytes;
-    return !isSpent || leavingBytes <= LEAVING_SHARE_MIN * bytesMax;
+    if (leavingBytes <= LEAVING_SHARE_MIN * usableBytes) return true;
+    return bytes + expectedBytes < Math.min(bytesMax, replyBytesMax);
   }
 
-  async #waitForRoom(account: Account): Promise<void> {
-    if (this.#hasRoom(account)) return;
+  /** Adds the bytes at once, so that the next query does not count on the same room. */
+  #tryAdd(account: Account, expectedBytes: number): boolean {
+    if (!account.isReleased && !this.#hasRoom(account, expectedBytes)) return false;
+    this.#add(account, expectedBytes);
+    return true;
+  }
+
+  async #waitForRoom(account: Account, expectedBytes: number): Promise<void> {
+    if (this.#tryAdd(account, expectedBytes)) return;
+    assert(!this.#waits.has(account), 'a query waits for one thing at a time');
     const endMs = this.#clock.monotonicMs() + WAIT_MS_MAX;
-    const wait = this.#waits.get(account) ?? { ...Promise.withResolvers<void>(), endMs };
+    const wait = { ...Promise.withResolvers<void>(), endMs, expectedBytes };
     this.#waits.set(account, wait);
     this.counters.waits += 1;
     this.#schedulePoll();
@@ -187,7 +206,7 @@ export class ResultMemory {
   #endWaits(): void {
     const nowMs = this.#clock.monotonicMs();
     for (const [account, wait] of this.#waits) {
-      if (this.#hasRoom(account)) wait.resolve();
+      if (this.#tryAdd(account, wait.expectedBytes)) wait.resolve();
       else if (nowMs >= wait.endMs) {
         this.counters.refusals += 1;
         wait.reject(NO_MEMORY);

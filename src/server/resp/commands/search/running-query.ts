@@ -14,6 +14,7 @@ import type { Steps } from '../../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../../parts/search/definition.ts';
 import { refuse, SearchError } from '../../../../parts/search/option-reader.ts';
 import type { MemoryMeter } from '../../../../parts/search/result-page.ts';
+import type { SearchIndex } from '../../../../parts/search/search-index.ts';
 import type { Source } from '../../../../parts/search/source.ts';
 import type { Reply } from '../../../../redis/commands/replies/reply.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
@@ -22,6 +23,10 @@ import { indexNameOf } from './search-call.ts';
 
 /** The documents that a query reads at once. */
 export const FETCHED_KEYS_MAX = 256;
+/** The feed fetches this much of large documents at once, so a larger read would be no faster. */
+const READ_BYTES = 2 * 1024 * 1024;
+/** The size of the documents of an index from which no query has read yet. */
+const ASSUMED_DOCUMENT_BYTES = 32 * 1024;
 
 /** Limits the evaluation of a query without TIMEOUT. A scan of a million vectors takes a second. */
 const DEFAULT_TIMEOUT_MS = 60_000;
@@ -42,12 +47,18 @@ interface TimedRequest {
 /** Takes the current document of a key, or undefined if the key does not exist. */
 type DocumentConsumer = (key: string, source: Source | undefined) => Steps<void>;
 
+type DocumentSource = Pick<OpenedIndex<unknown>, 'index' | 'readDocuments'>;
+
+/** The mean size of the documents that were read last from each index. */
+const meanDocumentBytes = new WeakMap<SearchIndex, number>();
+
 export class RunningQuery implements MemoryMeter {
   readonly #call: ClientCall;
   readonly #search: SearchIndexes;
   readonly #result: ResultReservation;
   readonly #arrivalMs: number;
   readonly #timeout = Promise.withResolvers<never>();
+  #addedBytes = 0;
   #timer: Timer | undefined;
   #endMs = Number.POSITIVE_INFINITY;
 
@@ -130,8 +141,9 @@ export class RunningQuery implements MemoryMeter {
   /** Counts memory of the result, and refuses a result that is too large for a reply. */
   add(bytes: number): void {
     this.#result.add(bytes);
+    this.#addedBytes += bytes;
     const { replyBytesMax } = commandLimits();
-    if (bytes > 0 && this.#result.bytes > replyBytesMax) {
+    if (bytes > 0 && this.#addedBytes > replyBytesMax) {
       refuse(
         `ERR the results take more than ${replyBytesMax} bytes. ` +
           'Read them in pages with LIMIT, or choose fields with RETURN.',
@@ -145,7 +157,8 @@ export class RunningQuery implements MemoryMeter {
       for (;;) {
         const step = await this.#search.run(this.#runWhileRoom(steps), this.checkActive);
         if (step.done) return step.value;
-        await this.#waitForRoom();
+        await this.#result.waitForRoom();
+        this.checkActive();
       }
     } finally {
       steps.return(undefined as Result);
@@ -154,25 +167,47 @@ export class RunningQuery implements MemoryMeter {
 
   /** Reads the documents of some keys, and passes each of them to `accept` once, in order. */
   async readDocuments(
-    opened: Pick<OpenedIndex<unknown>, 'readDocuments'>,
+    opened: DocumentSource,
     keys: readonly string[],
     accept: DocumentConsumer,
   ): Promise<void> {
-    let readCount = 0;
-    const visit = async (key: string, source?: Source) => {
-      await this.#search.run(accept(key, source), this.checkActive);
-      readCount += 1;
-      if (readCount < keys.length && !this.#result.hasRoom) throw OUT_OF_ROOM;
-    };
-    while (readCount < keys.length) {
-      await this.#waitForRoom();
-      try {
-        await opened.readDocuments(keys.slice(readCount), visit);
-      } catch (error) {
-        if (error !== OUT_OF_ROOM) throw error;
-      }
+    for (let readCount = 0; readCount < keys.length; ) {
+      readCount += await this.#readSome(opened, keys.slice(readCount), accept);
     }
     this.checkActive();
+  }
+
+  /**
+   * Reads as many of the documents as fit into one read, and returns their number. They arrive
+   * together, so their expected size is reserved first. The read ends early if they turn out to be
+   * much larger while the result has no room.
+   */
+  async #readSome(
+    opened: DocumentSource,
+    keys: readonly string[],
+    accept: DocumentConsumer,
+  ): Promise<number> {
+    const meanBytes = meanDocumentBytes.get(opened.index) ?? ASSUMED_DOCUMENT_BYTES;
+    const wanted = keys.slice(0, Math.ceil(READ_BYTES / meanBytes));
+    const expectedBytes = wanted.length * meanBytes;
+    await this.#result.waitForRoom(expectedBytes);
+    let readCount = 0;
+    let readBytes = 0;
+    try {
+      this.checkActive();
+      await opened.readDocuments(wanted, async (key, source) => {
+        await this.#search.run(accept(key, source), this.checkActive);
+        readCount += 1;
+        readBytes += key.length + measureSource(source);
+        meanDocumentBytes.set(opened.index, Math.ceil((readBytes + 1) / readCount));
+        if (readBytes > 2 * expectedBytes && !this.#result.hasRoom) throw OUT_OF_ROOM;
+      });
+    } catch (error) {
+      if (error !== OUT_OF_ROOM) throw error;
+    } finally {
+      this.#result.add(-expectedBytes);
+    }
+    return readCount;
   }
 
   *#runWhileRoom<Result>(steps: Steps<Result>): Steps<IteratorResult<void, Result>> {
@@ -182,11 +217,13 @@ export class RunningQuery implements MemoryMeter {
       yield;
     }
   }
+}
 
-  async #waitForRoom(): Promise<void> {
-    if (!this.#result.hasRoom) await this.#result.waitForRoom();
-    this.checkActive();
-  }
+function measureSource(source: Source | undefined): number {
+  if (source?.type !== 'hash') return source?.text.length ?? 0;
+  let bytes = 0;
+  for (const [name, value] of source.fields) bytes += name.length + value.length;
+  return bytes;
 }
 
 /** Limits the wait for a definition, without which the options cannot be parsed. */

@@ -119,8 +119,10 @@ export class ReplyOutput {
   /** Flushes buffered replies. Returns a promise if the caller must wait for output to drain. */
   flushAndAwaitDrain(): Promise<void> | undefined {
     this.send();
-    const { clock, replyMemory } = this.#dependencies;
-    if (this.#connection.isClosed || (this.isFlowing && !replyMemory.isSpent)) return undefined;
+    const { clock, replyMemory, server } = this.#dependencies;
+    // The results of queries do not count, because their replies may be waiting behind this reply.
+    const isSpent = replyMemory.bytes - server.resultMemory.bytes >= replyMemory.bytesMax;
+    if (this.#connection.isClosed || (this.isFlowing && !isSpent)) return undefined;
     return new Promise((resolve) => {
       if (this.isFlowing) clock.after(BUDGET_POLL_MS, resolve);
       else this.#onDrained = resolve;
