@@ -62,6 +62,7 @@ const BELOW_COMMANDS = [
   'src/parts/rdb/',
   'src/parts/search/',
   'src/dynamo/ring/slot.ts',
+  'src/dynamo/protocol/messages/definition-limit.ts',
   'src/dynamo/protocol/string-values.ts',
   // These files describe keyspaces, the requests on keys, and the leader's view of the keys.
   ...['execution', 'keyspace', 'payload', 'request', 'size-limit', 'messages/usage-messages'].map(

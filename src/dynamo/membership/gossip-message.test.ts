@@ -75,6 +75,7 @@ const report = fc.record(
   {
     conditions: fc.nat(),
     brokenLinks: fc.array(fc.nat(2 ** 21 - 1), { maxLength: BROKEN_LINKS_MAX }),
+    indexChecksum: fc.integer({ min: 1, max: 2 ** 32 - 1 }),
     lags: fc.array(lag, { minLength: 1, maxLength: 3 }),
   },
   { ...plain, requiredKeys: ['conditions', 'brokenLinks'] },

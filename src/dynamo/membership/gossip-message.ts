@@ -25,7 +25,8 @@
 //               varint 2 · stalled groups + whether the member reports its conditions
 //               varint hints │ u8 flags: 1 rebuilding │ u8 busy in per cent
 //               varint data in per cent │ varint rejections per second
-//   report      varint 2^22 + member │ varint conditions │ u8 0 │ link │ u8 0 │ u8 0 │ link │ link
+//   report      varint 2^22 + member │ varint conditions │ varint 2 · checksum of an index, or 0
+//               link │ u8 0 │ u8 0 │ link │ link
 //   link        varint 1 + the node number at the other end of a broken link, or 0
 //   lag         varint 3 · 2^21 + member │ varint seconds │ u8 0
 //               varint the number of a node in the data center that lags │ 4 · u8 0
@@ -122,6 +123,8 @@ export interface SelfReport {
   readonly conditions: number;
   /** The node numbers of up to BROKEN_LINKS_MAX running members with which it exchanges no data. */
   readonly brokenLinks: readonly number[];
+  /** Names the search index of a condition. It is lost when a node of 0.6.0 passes it on. */
+  readonly indexChecksum?: number;
   /** The data centers that are behind the member's writes; absent if none is. */
   readonly lags?: readonly ReportedLag[];
 }
@@ -253,12 +256,13 @@ function encodeExtension(member: number, load: Load): Heartbeat {
   };
 }
 
-function encodeReport(member: number, { conditions, brokenLinks }: SelfReport): Heartbeat {
+function encodeReport(member: number, report: SelfReport): Heartbeat {
+  const { conditions, brokenLinks, indexChecksum = 0 } = report;
   const [first = 0, second = 0, third = 0] = brokenLinks.map((number) => number + 1);
   return {
     member: REPORT_OFFSET + member,
     generation: conditions,
-    version: 0,
+    version: indexChecksum,
     hasLeft: false,
     epoch: first,
     load: { ...IDLE, freePercent: 0, lateMs: second, requestsPerSecond: third },
@@ -370,9 +374,10 @@ function decodeExtension({ epoch, generation, hasLeft, load, version }: Heartbea
   return hasLeft ? { ...extension, report: EMPTY_REPORT } : extension;
 }
 
-function decodeReport({ epoch, generation, load }: Heartbeat): SelfReport {
+function decodeReport({ epoch, generation, load, version }: Heartbeat): SelfReport {
   const links = [epoch, load.lateMs, load.requestsPerSecond];
-  return { conditions: generation, brokenLinks: links.filter(Boolean).map((link) => link - 1) };
+  const brokenLinks = links.filter(Boolean).map((link) => link - 1);
+  return { conditions: generation, brokenLinks, ...(version > 0 && { indexChecksum: version }) };
 }
 
 function readHeartbeat(r: ByteReader): Heartbeat {

@@ -16,6 +16,11 @@ export interface UserRecord {
   readonly rules?: string | undefined;
 }
 
+/** Returns the size of the names and rules, to which DEFINITIONS_BYTES_MAX applies. */
+export function countRuleBytes(records: readonly UserRecord[]): number {
+  return records.reduce((sum, { name, rules = '' }) => sum + name.length + rules.length, 0);
+}
+
 export interface User {
   readonly name: string;
   readonly isOn: boolean;

@@ -12,8 +12,10 @@ import { printable } from '../../base/byte-text.ts';
 import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import { type Clock, type Log, sleep, type Timer } from '../../base/host/host.ts';
 import type { ChangeOutcome } from '../../cluster/node/control/members/member-changes.ts';
+import { DEFINITIONS_BYTES_MAX } from '../../dynamo/protocol/messages/definition-limit.ts';
 import { Rights } from '../../parts/access/rights.ts';
 import {
+  countRuleBytes,
   DEFAULT_USER,
   newUser,
   rulesOf,
@@ -80,9 +82,6 @@ export interface AccessDependencies {
   readonly log: Log;
   readonly changeUsers: ChangeUsers;
 }
-
-/** Maximum total size of the names and rules of all users, because every topology carries them. */
-const RULES_BYTES_MAX = 256 * 1024;
 
 /** Delay before a change of the settings is proposed to the cluster again. */
 const RETRY_MS = 1_000;
@@ -408,8 +407,8 @@ function withRecord(records: readonly UserRecord[], record: UserRecord): readonl
 
 /** Returns `records` if they fit the size limit; otherwise throws BAD_OPTION. */
 function checkSizeLimit(records: readonly UserRecord[]): readonly UserRecord[] {
-  const bytes = records.reduce((sum, { name, rules = '' }) => sum + name.length + rules.length, 0);
-  if (bytes <= RULES_BYTES_MAX) return records;
+  const bytes = countRuleBytes(records);
+  if (bytes <= DEFINITIONS_BYTES_MAX) return records;
   const fix = 'Delete unused users, or let several applications share one user.';
   throw new KvorumError(
     'BAD_OPTION',

@@ -29,6 +29,7 @@ const SMALL_RESULT_BYTES = 128 * 1024;
 const WAIT_MS_MAX = 30_000;
 /** The interval at which waiting queries check whether connections have sent their output. */
 const POLL_MS = 20;
+const RECENT_MS = 60_000;
 
 const NO_MEMORY = new KvorumError(
   'OVERLOADED',
@@ -92,6 +93,7 @@ export class ResultMemory {
   #resultBytes = 0;
   #commonBytes = 0;
   #cursorBytes = 0;
+  #refusedMs = Number.NEGATIVE_INFINITY;
   #pollTimer: Timer | undefined;
 
   constructor(budget: SharedBudget, clock: Clock) {
@@ -106,6 +108,16 @@ export class ResultMemory {
 
   get cursorBytesMax(): number {
     return CURSORS_SHARE * this.#budget.bytesMax;
+  }
+
+  /** The used fraction of the room for cursors. */
+  get cursorShare(): number {
+    return this.#cursorBytes / this.cursorBytesMax;
+  }
+
+  /** Whether a query has been refused within the last minute. */
+  get hasRefusedRecently(): boolean {
+    return this.#clock.monotonicMs() - this.#refusedMs < RECENT_MS;
   }
 
   /** Call it when a query starts, so that the queries of a connection are known in their order. */
@@ -209,6 +221,7 @@ export class ResultMemory {
       if (this.#tryAdd(account, wait.expectedBytes)) wait.resolve();
       else if (nowMs >= wait.endMs) {
         this.counters.refusals += 1;
+        this.#refusedMs = nowMs;
         wait.reject(NO_MEMORY);
       } else continue;
       this.#waits.delete(account);

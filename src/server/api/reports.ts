@@ -9,7 +9,7 @@ const Time = integer('Unix milliseconds.');
 
 /** Why a member has no report. */
 const Absence = Type.Enum(['down', 'no-response']);
-const missing = Type.Array(Type.Object({ name: text(), why: Absence }), {
+export const missing = Type.Array(Type.Object({ name: text(), why: Absence }), {
   description: 'The members whose part is missing.',
 });
 const CommandCalls = Type.Record(

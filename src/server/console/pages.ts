@@ -7,6 +7,7 @@ import { NodesPage } from './cluster/nodes-page.ts';
 import { OverviewPage } from './cluster/overview-page.ts';
 import { ReplicationPage } from './cluster/replication-page.ts';
 import { RingPage } from './cluster/ring-page.ts';
+import { IndexesPage } from './indexes/indexes-page.ts';
 import { KeysPage } from './keys/keys-page.ts';
 import type { CurrentUser } from './shell/contexts.ts';
 import { BackupsPage } from './tools/backups-page.ts';
@@ -48,6 +49,7 @@ const GROUPS: Readonly<Record<string, readonly Row[]>> = {
     ['data', 'Keys', 'key', 'keys', KeysPage],
     ['cli', 'Command line', 'terminal', 'anyone', CommandLinePage],
     ['keyspaces', 'Keyspaces', 'layers', 'info', KeyspacesPage],
+    ['indexes', 'Indexes', 'search', 'ft.info', IndexesPage],
     ['functions', 'Functions', 'code', 'function|list', FunctionsPage],
   ],
   Operations: [

@@ -17,6 +17,7 @@ import { awaitClockInquiries, watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DATA_CENTER_ROUTES } from './admin/data-center-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
+import { indexesRoute } from './admin/index-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
 import { LOAD_ROUTES } from './admin/load-routes.ts';
 import { MEMBER_ROUTES } from './admin/member-routes.ts';
@@ -164,7 +165,7 @@ async function addRoutes(
   add('cluster', [...PROBE_ROUTES, metricsRoute(metricsPage), ...ownTrafficRoutes(reporter)]);
   add(
     'cluster',
-    [SESSION_ROUTE, ...stateRoutes(reporter), ...activityRoutes(reporter)],
+    [SESSION_ROUTE, ...stateRoutes(reporter), ...activityRoutes(reporter), indexesRoute(reporter)],
     acceptJson,
   );
   add('cluster', [STATUS_ROUTE, ...SETTING_ROUTES], acceptJson);

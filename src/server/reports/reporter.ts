@@ -2,6 +2,7 @@
 // the command line needs to reach only one node.
 
 import { printable } from '../../base/byte-text.ts';
+import { nameOfIndex } from '../../cluster/topology/index-records.ts';
 import { runTopic, TopicCall } from '../../dynamo/protocol/calls/topic-call.ts';
 import type { Session } from '../../redis/sessions/session.ts';
 import type { Absence, BackupRecord } from '../api/reports.ts';
@@ -57,6 +58,21 @@ function defineTopics(view: ProcessView, history: History, keys: KeyCounter) {
       const sessions = [...info.sessions()].sort((a, b) => b.lastActiveMs - a.lastActiveMs);
       const clients = sessions.slice(0, CLIENTS_MAX).map((each) => describeClient(each, nowMs));
       return { total: sessions.length, clients };
+    },
+    indexes() {
+      const { search } = view.store;
+      if (search === undefined) return undefined;
+      const indexes = search.listStates().map(({ documents, memoryBytes, record, state }) => {
+        return {
+          database: record.database,
+          name: nameOfIndex(record),
+          state,
+          documents,
+          memoryBytes,
+        };
+      });
+      const { memoryBytes, memoryBytesMax } = search.figures;
+      return { indexes, memoryBytes, memoryBytesMax };
     },
     backups(added: BackupRecord | null) {
       if (added !== null) view.backups.add(added);

@@ -350,7 +350,8 @@ export class NodeProcess implements LinkedNode {
 
   #listConditions(): OwnCondition[] {
     const isStarting = this.stage === 'starting';
-    const facts = { isStarting, openFiles: this.#openFiles, security: this.#security };
+    const server = this.#resp?.info;
+    const facts = { isStarting, server, openFiles: this.#openFiles, security: this.#security };
     return [...findProcessConditions(this.#config.member.name, facts), ...this.#listSetAside()];
   }
 

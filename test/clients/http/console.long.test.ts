@@ -120,6 +120,37 @@ test('the console', requires('chromium', 'the right to mount a tmpfs'), async (t
     },
   );
 
+  await t.test('an index is shown on each node, and is queried with the keyboard', async () => {
+    const schema = ['SCHEMA', 'title', 'TEXT', 'price', 'NUMERIC', MARKUP, 'TAG'];
+    await redis.send('FT.CREATE', MARKUP, 'PREFIX', '1', 'book:', ...schema);
+    await redis.send('FT.ALIASADD', 'shelf', MARKUP);
+    await redis.send('FT.CREATE', 'carts', 'PREFIX', '1', 'cart:', 'SCHEMA', 'milk', 'NUMERIC');
+    for (let price = 1; price <= 12; price++) {
+      await redis.send('HSET', `book:${price}`, 'title', `novel ${MARKUP}`, 'price', `${price}`);
+    }
+    await browser.click('Indexes');
+    await browser.click(MARKUP);
+    await browser.type('Query', 'novel @price:[2 99]');
+    await browser.press('Tab');
+    await browser.page.keyboard.type('price, d');
+    await browser.press('Tab');
+    await browser.press('Enter');
+    await browser.waitForText('1 to 10 of 11 matches');
+    match(await browser.text(), /book:12.*novel <img.*book:11/s);
+    await browser.press('Tab');
+    await browser.press('Tab');
+    await browser.press('Enter');
+    await browser.waitForText('11 to 11 of 11 matches');
+    await until('n1 has the documents', async () => /n1\s+Ready\s+12\s/.test(await browser.text()));
+    match(await browser.text(), /Aliases\s+shelf.*price\s+NUMERIC.*n2\s+Not built\s+0\s/s);
+    equal(await browser.evaluate(`document.querySelectorAll('img, body script').length`), 0);
+    await browser.type('Query', '@price:[2');
+    await browser.press('Enter');
+    await browser.waitForText('Syntax error');
+    ok(!(await browser.text()).includes('matches'));
+    await redis.send('DEL', ...Array.from({ length: 12 }, (_, at) => `book:${at + 1}`));
+  });
+
   await t.test('markup in keys and values is shown as text', async () => {
     await browser.click('Keys');
     await browser.click(MARKUP);
@@ -297,6 +328,10 @@ test('the console', requires('chromium', 'the right to mount a tmpfs'), async (t
     await browser.waitForText('Saved');
     equal(await stored('HGET', 'cart:1', 'milk'), '2');
     ok(!/user:|Overview|Users/.test(await browser.text()));
+    await browser.click('Indexes');
+    await browser.click('Search');
+    await browser.waitForText('1 match');
+    ok(!/book:|shelf|All indexes/.test(await browser.text()));
     deepEqual(await redis.send('ACL', 'LOG'), []);
     const headers = { authorization: `Basic ${btoa('shop:secret')}` };
     for (const report of ['nodes', 'events', 'load', 'clients', 'slow-commands', 'backups']) {

@@ -141,6 +141,29 @@ groups:
           summary: "{{ $labels.name }} refuses clients, because it has too many."
           remedy: Close idle connections, add nodes, or raise the limit of open files.
           docs: docs/operating/troubleshoot.md#conditions
+      - alert: KvorumIndexFull
+        expr: max by (job, name) (kvorum_condition{kind="index-full"})
+        labels: { severity: critical }
+        annotations:
+          summary: A search index does not fit into {{ $labels.name }}, so its queries fail there.
+          remedy: Raise --memory, index fewer keys or fields, or drop an index. kvorum status names it.
+          docs: docs/guides/search.md#running-it
+      - alert: KvorumMaxmemoryReached
+        expr: max by (job, name) (kvorum_condition{kind="maxmemory"})
+        labels: { severity: critical }
+        annotations:
+          summary: The keys of {{ $labels.name }} have reached maxmemory, so writes that add data fail.
+          remedy: Delete keys, raise maxmemory, or choose another maxmemory-policy.
+          docs: docs/guides/cache.md#policies
+      - alert: KvorumLimitNear
+        expr: >-
+          max by (job, name, kind)
+          (kvorum_condition{kind=~"index-nearly-full|result-limit|script-limit|subscription-limit|transaction-limit"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} has the condition {{ $labels.kind }}."
+          remedy: Run kvorum status, which says what to do.
+          docs: docs/operating/troubleshoot.md#conditions
       - alert: KvorumCertificateEnds
         expr: max by (job, name) (kvorum_condition{kind="certificate"})
         labels: { severity: warning }

@@ -74,6 +74,7 @@ import type { ClusterInfo } from '../status.ts';
 import type { Store } from '../store.ts';
 import { RemotePeers } from '../transport/remote-peers.ts';
 import { Responder } from '../transport/responder.ts';
+import { findDefinitionLimits } from './definition-limits.ts';
 
 /**
  * Purges get this multiple of the request timeout, because a slot may hold very many keys.
@@ -314,6 +315,7 @@ export class Components {
     return new OwnConditions({
       map: this.map,
       engine: this.context.engine,
+      search: this.search,
       isMovePaused: () => this.replication.repairs.isPaused,
       listLinks: () => this.listLinks(),
       listOthers: () => [
@@ -328,9 +330,11 @@ export class Components {
       map: this.map,
       log: this.context.log,
       own: this.ownConditions,
+      limits: this.limits,
       served: () => store.served(),
       listAdvice: () => [
         ...findRestoreConditions(this.context, this.loads.restores),
+        ...findDefinitionLimits(this.map.topology),
         ...this.control.listAdvice(),
       ],
     });

@@ -2,6 +2,7 @@
 
 import type { Log } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { Limits } from '../../keyspace/eviction/size-limits.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import { describeMajorityCommands } from '../data-centers/stopped-commands.ts';
 import { findMissingMembers, isInMinority } from '../reachability.ts';
@@ -21,6 +22,8 @@ import {
   sortConditions,
 } from './condition.ts';
 import { findAwayDataCenters, findLaggingDataCenters } from './data-center-conditions.ts';
+import { findFullKeyspaces } from './full-keyspaces.ts';
+import { withIndexName } from './index-conditions.ts';
 import type { OwnConditions } from './own-conditions.ts';
 import { describeReported, findReported, listReported } from './reported-conditions.ts';
 
@@ -36,21 +39,28 @@ const LOG_EVENTS: Partial<Record<ConditionKind, string>> = {
   'disk-failing': 'disk unusable',
   'disk-frozen': 'disk unusable',
   'disk-read-only': 'disk unusable',
+  'index-nearly-full': 'indexes nearly full',
   keyspace: 'keyspace differs',
   'lost-node': 'lost node runs',
+  maxmemory: 'maxmemory reached',
   'missing-process': 'process missing',
   'no-descriptors': 'disk unusable',
   overloaded: 'node overloaded',
   rebuilding: 'node rebuilding',
+  'result-limit': 'limit near',
+  'script-limit': 'limit near',
   'stalled-leader': 'leader stalled',
+  'subscription-limit': 'limit near',
+  'transaction-limit': 'limit near',
 };
 
 export interface ConditionSources {
   readonly map: ClusterMap;
   readonly log: Log;
   readonly own: OwnConditions;
+  readonly limits: Limits;
   readonly served: () => ServedRequests;
-  /** Returns the conditions of restores, and the notes on order, placement and scaling. */
+  /** Returns the conditions of restores, and all notes that concern the whole cluster. */
   readonly listAdvice: () => readonly HealthCondition[];
 }
 
@@ -123,7 +133,7 @@ export class ConditionList {
   }
 
   #listOfRunningMembers(): HealthCondition[] {
-    const { map, own } = this.#sources;
+    const { limits, map, own } = this.#sources;
     const others = map.present.filter((member) => member !== map.self && map.isRunning(member));
     return [
       ...own.list(),
@@ -131,6 +141,7 @@ export class ConditionList {
       ...findBrokenLinks(map),
       ...findLaggingDataCenters(map),
       ...findClusterConditions(map),
+      ...findFullKeyspaces(map.topology, limits),
     ];
   }
 }
@@ -139,7 +150,10 @@ export class ConditionList {
 function readReport(map: ClusterMap, member: MemberIndex): HealthCondition[] {
   const name = map.nameOf(member);
   const { load } = map.gossip.heartbeat(member);
-  const reported = listReported(load).map((kind) => describeReported(kind, name));
+  const reported = listReported(load).map((kind) => {
+    const condition = describeReported(kind, name);
+    return withIndexName(condition, load.report?.indexChecksum, map.topology.indexes);
+  });
   if (load.report !== undefined) return reported;
   const problem = `${name} has not reported whether its disk and its links work`;
   const advice = 'wait for its next heartbeat';

@@ -54,6 +54,13 @@ const RULES = {
   'repaired-damage': { severity: 'note' },
   rebuilding: { severity: 'warning' },
   'client-limit': { severity: 'warning' },
+  'index-full': { severity: 'critical' },
+  'index-nearly-full': { severity: 'warning' },
+  maxmemory: { severity: 'critical' },
+  'script-limit': { severity: 'warning' },
+  'subscription-limit': { severity: 'warning' },
+  'transaction-limit': { severity: 'warning' },
+  'result-limit': { severity: 'warning' },
   clock: { severity: 'warning' },
   certificate: { severity: 'warning' },
   security: { severity: 'warning' },
@@ -68,6 +75,8 @@ const RULES = {
   upgrade: { severity: 'note' },
   // A cluster that never had more nodes is in its intended state.
   copies: { severity: 'note' },
+  // Only further definitions are rejected, and a cluster may stay near the limit for good.
+  'definition-limit': { severity: 'note' },
   order: { severity: 'note' },
   placement: { severity: 'note' },
   scaling: { severity: 'note' },
@@ -76,6 +85,9 @@ const RULES = {
 export type ConditionKind = keyof typeof RULES;
 
 export const CONDITION_RULES: Readonly<Record<ConditionKind, ConditionRule>> = RULES;
+
+/** The fraction of a limit from which on the limit has a condition. */
+export const NEAR_LIMIT_SHARE = 0.9;
 
 export interface ConditionText {
   /** A clause that says what is wrong, such as "the disk of n2 is full". */

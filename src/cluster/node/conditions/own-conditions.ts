@@ -10,6 +10,12 @@ import type { DataCenterLink } from '../data-center-lag.ts';
 import { reportLags } from '../data-centers/reported-lags.ts';
 import { listBrokenLinks } from './broken-links.ts';
 import {
+  computeIndexChecksum,
+  findIndexConditions,
+  findIndexFault,
+  type IndexSource,
+} from './index-conditions.ts';
+import {
   describeReported,
   encodeKinds,
   type OwnCondition,
@@ -36,6 +42,7 @@ const OTHER_SOURCES_INTERVAL_MS = 2_000;
 export interface OwnConditionSources {
   readonly map: ClusterMap;
   readonly engine: Pick<NodeEngine, 'condition'>;
+  readonly search: IndexSource;
   readonly isMovePaused: () => boolean;
   readonly listLinks: () => readonly DataCenterLink[];
   /** Returns the conditions of the node's identity, and of the process around the node. */
@@ -45,17 +52,18 @@ export interface OwnConditionSources {
 export class OwnConditions {
   readonly #sources: OwnConditionSources;
   #lastDamage = { count: 0, atMs: Number.NEGATIVE_INFINITY };
-  #others = { bits: 0, atMs: Number.NEGATIVE_INFINITY };
+  #others = { bits: 0, indexChecksum: 0, atMs: Number.NEGATIVE_INFINITY };
 
   constructor(sources: OwnConditionSources) {
     this.#sources = sources;
   }
 
   list(): OwnCondition[] {
-    const { map, listOthers } = this.#sources;
+    const { map, listOthers, search } = this.#sources;
     const name = map.nameOf(map.self);
     return [
       ...this.#listStorageKinds().map((kind) => describeReported(kind, name)),
+      ...findIndexConditions(name, search),
       ...listOthers(),
     ];
   }
@@ -64,18 +72,23 @@ export class OwnConditions {
     const { listLinks, map } = this.#sources;
     if (map.clock.monotonicMs() - this.#others.atMs >= OTHER_SOURCES_INTERVAL_MS) this.refresh();
     const lags = reportLags(map, listLinks());
+    const { bits, indexChecksum } = this.#others;
     return {
-      conditions: encodeKinds(this.#listStorageKinds()) | this.#others.bits,
+      conditions: encodeKinds(this.#listStorageKinds()) | bits,
       brokenLinks: listBrokenLinks(map),
+      ...(indexChecksum !== 0 && { indexChecksum }),
       ...(lags.length > 0 && { lags }),
     };
   }
 
   /** Reads the other sources for the next report. */
   refresh(): void {
-    const { map, listOthers } = this.#sources;
-    const bits = encodeKinds(listOthers().map(({ kind }) => kind));
-    this.#others = { bits, atMs: map.clock.monotonicMs() };
+    const { map, listOthers, search } = this.#sources;
+    const fault = findIndexFault(search);
+    const bits = encodeKinds([...listOthers(), ...(fault ? [fault] : [])].map(({ kind }) => kind));
+    const record = fault?.records[0];
+    const indexChecksum = record === undefined ? 0 : computeIndexChecksum(record);
+    this.#others = { bits, indexChecksum, atMs: map.clock.monotonicMs() };
   }
 
   #listStorageKinds(): ReportedKind[] {

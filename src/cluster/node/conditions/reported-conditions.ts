@@ -14,6 +14,8 @@ function referTo(name: string): string {
   return `run kvorum status on ${name} for the details`;
 }
 
+const INDEX_ADVICE = 'raise --memory, index fewer keys or fields, or drop an index';
+
 /** The position of a kind is its bit in gossip, so new kinds go to the end. */
 const TEXTS = {
   'disk-read-only': (name) => ({
@@ -79,6 +81,30 @@ const TEXTS = {
   'move-paused': (name) => ({
     problem: `${name} has paused copying slots, because its disk has no room for them`,
     advice: 'enlarge its disk, delete keys or other files, or cancel a move: kvorum plan --cancel',
+  }),
+  'index-full': (name) => ({
+    problem: `a search index does not fit into ${name}, so its queries fail there`,
+    advice: INDEX_ADVICE,
+  }),
+  'index-nearly-full': (name) => ({
+    problem: `the search indexes of ${name} are nearly full`,
+    advice: INDEX_ADVICE,
+  }),
+  'script-limit': (name) => ({
+    problem: `the script cache of ${name} is nearly full, so SCRIPT LOAD fails or will fail`,
+    advice: 'run SCRIPT FLUSH, and pass changing values to scripts as arguments',
+  }),
+  'subscription-limit': (name) => ({
+    problem: `${name} is near a limit of its subscriptions, beyond which it refuses or ends some`,
+    advice: 'spread the subscribers over more nodes, or use fewer channels and patterns',
+  }),
+  'transaction-limit': (name) => ({
+    problem: `open transactions and watched keys nearly fill their memory on ${name}`,
+    advice: 'find the clients that stay in MULTI or WATCH with CLIENT LIST, and close them',
+  }),
+  'result-limit': (name) => ({
+    problem: `${name} is short of memory for the results of queries and for their cursors`,
+    advice: 'delete unused cursors, close clients that do not read, or ask for smaller pages',
   }),
 } as const satisfies Partial<Record<ConditionKind, (name: string) => ConditionText>>;
 

@@ -14,7 +14,7 @@ import type { Positions } from './cursor.ts';
 import { type FeedContext, listReachable } from './feed-context.ts';
 import type { Retention } from './retention.ts';
 
-const READERS_MAX = 256;
+export const READERS_MAX = 256;
 const BACKUPS_MAX = 256;
 const DEFAULT_RETENTION_MS = 24 * 3_600_000;
 const UPKEEP_INTERVAL_MS = 15_000;
@@ -220,9 +220,8 @@ function withConsumer(
 ): AgreedTopology {
   const { consumers = [] } = topology;
   const known = consumers.find(({ name }) => name === registration.name);
-  const readers = consumers.filter(isReader);
   if (known !== undefined) checkSameUse(known, registration);
-  else if (isReader(registration) && readers.length >= READERS_MAX) {
+  else if (isReader(registration) && countReaders(consumers) >= READERS_MAX) {
     const fix = 'Remove a consumer that is not needed; "kvorum status" lists them.';
     throw badOption(`a cluster can have at most ${READERS_MAX} consumers`, fix);
   }
@@ -250,6 +249,11 @@ function isBackup({ database }: Registration): boolean {
 }
 
 /** The consumers of indexes need no limit, because a member has at most one for each database. */
+/** Counts the consumers to which READERS_MAX applies. */
+export function countReaders(consumers: readonly ConsumerRecord[]): number {
+  return consumers.filter(isReader).length;
+}
+
 function isReader(registration: Registration): boolean {
   return !isBackup(registration) && !registration.isOfIndexes;
 }

@@ -4,6 +4,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { formatRelease, SCHEMA_RELEASE } from '../../../base/release.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
 import {
   findReleaseOfDefinition,
   parseRecordedDefinition,
@@ -13,8 +14,6 @@ import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import type { SearchDependencies } from './search-context.ts';
 
-/** Every change of the topology carries all definitions. This allows about a thousand. */
-const DEFINITIONS_BYTES_MAX = 256 * 1024;
 /** What the encoding adds to a word. */
 const WORD_OVERHEAD_BYTES = 3;
 
@@ -111,7 +110,7 @@ export class IndexDefinitions {
       if (added.length === 0) return next;
       if (!map.hasRelease(SCHEMA_RELEASE) && added.some(needsSchemaRelease)) throw NOT_UPGRADED;
       findKeyspace(map.topology.served, String(database));
-      if (countBytes(next) > DEFINITIONS_BYTES_MAX) throw TOO_MANY;
+      if (countDefinitionBytes(next) > DEFINITIONS_BYTES_MAX) throw TOO_MANY;
       return next;
     });
   }
@@ -152,7 +151,7 @@ function needsSchemaRelease({ aliases, words }: IndexRecord): boolean {
   return findReleaseOfDefinition(parseRecordedDefinition(words)) >= SCHEMA_RELEASE;
 }
 
-function countBytes(records: readonly IndexRecord[]): number {
+export function countDefinitionBytes(records: readonly IndexRecord[]): number {
   const words = records.flatMap(({ aliases = [], words }) => [...words, ...aliases]);
   return words.reduce((sum, { length }) => sum + length + WORD_OVERHEAD_BYTES, 0);
 }

@@ -5,6 +5,7 @@
 import { printable } from '../../../base/byte-text.ts';
 import { crc32 } from '../../../base/checksum.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { INVALID_NAME } from './function-registry.ts';
@@ -28,9 +29,6 @@ export interface LibraryFunction {
 
 /** Thrown if a library, or a change to the set of libraries, is invalid. */
 export class LibraryError extends Error {}
-
-/** Maximum total size of all libraries. It is small because every topology includes them. */
-const LIBRARIES_BYTES_MAX = 256 * 1024;
 
 interface LibraryIndex {
   readonly byText: ReadonlyMap<string, Library>;
@@ -177,8 +175,8 @@ export function withLibraries(
 
 /** Throws LibraryError if this total size of all libraries exceeds the limit. */
 export function checkTotalBytes(bytes: number): void {
-  if (bytes <= LIBRARIES_BYTES_MAX) return;
-  const limit = `the limit is ${LIBRARIES_BYTES_MAX}`;
+  if (bytes <= DEFINITIONS_BYTES_MAX) return;
+  const limit = `the limit is ${DEFINITIONS_BYTES_MAX}`;
   throw new LibraryError(`the total size of all libraries would be ${bytes} bytes, but ${limit}`);
 }
 

@@ -74,6 +74,11 @@ export class ScriptCache {
     return this.#loaded.size + this.#evaluated.size;
   }
 
+  /** The used fraction of the room for SCRIPT LOAD. */
+  get loadedShare(): number {
+    return this.#loadedBytes / LOADED_BYTES_MAX;
+  }
+
   /** Like sha1Of(). Comparing a text with a cached script is much faster than hashing it. */
   shaOf(text: Buffer): string {
     const similar = this.#byLength.get(text.length);

@@ -4,7 +4,7 @@
 
 import { SINGLE_VALUE_TRAITS } from '../../../base/data-types.ts';
 import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
-import type { CommandUse } from '../../../parts/access/rights.ts';
+import type { CommandUse, Rights } from '../../../parts/access/rights.ts';
 import type { KeyFilter } from '../../../parts/search/clause-binder.ts';
 import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import { SearchError } from '../../../parts/search/option-reader.ts';
@@ -72,10 +72,27 @@ export function recheckQuery(call: Call, definition: IndexDefinition, query: Run
   }
 }
 
-function findDeniedPrefix(call: Call, { keyType, prefixes }: IndexDefinition): string | undefined {
+/** Whether a user with these rights may run FT.INFO on an index of this database. */
+export function mayDescribeIndex(
+  rights: Rights,
+  database: number,
+  index: IndexDefinition,
+): boolean {
+  const use = { command: 'ft.info', keyspaces: [database] };
+  const isAllowed = rights.denial({ ...use, keys: [] }) === undefined;
+  return isAllowed && findUnreadablePrefix(rights, use, index) === undefined;
+}
+
+function findDeniedPrefix(call: Call, definition: IndexDefinition): string | undefined {
   const { mayAll, rights } = call.caller.account;
-  if (mayAll) return undefined;
-  const use = describeUse(call);
+  return mayAll ? undefined : findUnreadablePrefix(rights, describeUse(call), definition);
+}
+
+function findUnreadablePrefix(
+  rights: Rights,
+  use: CommandUse,
+  { keyType, prefixes }: IndexDefinition,
+): string | undefined {
   const uses = [use, { command: READ_COMMANDS[keyType], keyspaces: use.keyspaces }];
   return prefixes.find((prefix) => {
     const bytes = Buffer.from(prefix, 'latin1');

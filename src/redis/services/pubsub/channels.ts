@@ -115,6 +115,18 @@ export class Channels {
     this.#limits = limits;
   }
 
+  /** The used fraction of the node's limit that is nearest to being reached. */
+  get usedShare(): number {
+    const { node, patterns, stepsPerByteMax } = this.#limits;
+    return Math.max(
+      this.#nodeUsage.count / node.count,
+      this.#nodeUsage.bytes / node.bytes,
+      this.#patternUsage.count / patterns.count,
+      this.#patternUsage.bytes / patterns.bytes,
+      this.#stepsPerByte / stepsPerByteMax,
+    );
+  }
+
   /**
    * Subscribes to all names, and returns countOf() after each. If a limit is exceeded it subscribes
    * to none, and throws VALUE_TOO_LARGE.

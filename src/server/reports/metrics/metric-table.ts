@@ -1,10 +1,12 @@
 // All metrics of a node, grouped by the source from which they are read (metric-row.ts).
 
+import { printable } from '../../../base/byte-text.ts';
 import { LINK_CAUSES } from '../../../base/link-fault.ts';
 import type { LimitStatus } from '../../../cluster/keyspace/eviction/size-limits.ts';
 import { judgeHealth, severityOf } from '../../../cluster/node/conditions/condition.ts';
 import type { TransferProgress } from '../../../cluster/node/control/members/move-progress.ts';
 import { EXTENTS } from '../../../cluster/node/served-requests.ts';
+import { nameOfIndex } from '../../../cluster/topology/index-records.ts';
 import { MEMBER_STATES } from '../../../dynamo/membership/failure-detector.ts';
 import { findKeyspaceByNumber } from '../../../dynamo/protocol/keyspace.ts';
 import type { ProcessView } from '../process-view.ts';
@@ -440,6 +442,25 @@ const GOSSIP_ROWS = defineMetrics((_, node) => node, {
   ],
 });
 
+function listIndexes({ store }: ProcessView) {
+  const indexes = (store.search?.listStates() ?? []).map(({ memoryBytes, record, state }) => {
+    const labels = { database: String(record.database), index: printable(nameOfIndex(record)) };
+    return { labels, memoryBytes, state };
+  });
+  return { indexes };
+}
+
+const INDEX_ROWS = defineMetrics(listIndexes, {
+  'kvorum_search_index_memory_bytes{database,index}': [
+    'Memory of each search index that this node holds.',
+    ({ indexes }) => indexes.map(({ labels, memoryBytes }) => ({ ...labels, value: memoryBytes })),
+  ],
+  'kvorum_search_index_state{database,index,state}': [
+    '1 for the state of each such index: building, ready or overflowed.',
+    ({ indexes }) => indexes.map(({ labels, state }) => ({ ...labels, state })),
+  ],
+});
+
 const CONDITION_ROWS = defineMetrics((view) => view.running(), {
   'kvorum_condition{kind,name,severity}': [
     '1 for each condition that kvorum status lists on this node.',
@@ -499,6 +520,17 @@ const RESP_ROWS = defineMetrics((view) => view.resp, {
     'Redis commands that received an error reply.',
     ({ info }) => info.counters.errorReplies,
   ],
+  kvorum_search_result_bytes: [
+    'Memory of the query results that are not sent yet, and of open cursors.',
+    ({ info }) => info.resultMemory.bytes,
+  ],
+  'kvorum_search_result_waits_total{result}': [
+    'Waits of queries for that memory: all that have begun, and those that ended in a refusal.',
+    ({ info: { resultMemory } }) => ({
+      begun: resultMemory.counters.waits,
+      refused: resultMemory.counters.refusals,
+    }),
+  ],
   kvorum_resp_moved_total: [
     'Redirects of Redis Cluster clients to another node.',
     ({ info }) => info.counters.moved,
@@ -516,6 +548,7 @@ const RESP_ROWS = defineMetrics((view) => view.resp, {
 export const METRIC_ROWS: readonly MetricRow[] = [
   BACKUP_ROWS,
   LIMIT_ROWS,
+  INDEX_ROWS,
   MOVE_ROWS,
   LOG_ROWS,
   PROCESS_ROWS,
