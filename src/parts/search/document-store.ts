@@ -20,6 +20,7 @@ import { FOOTPRINTS, measureDocument, measureValue } from './footprints.ts';
 import type { Field } from './schema-field.ts';
 import type { DocumentBitmap } from './selection/document-bitmap.ts';
 import { DocumentTable, NO_NUMBER } from './selection/document-table.ts';
+import { PostingsBitmaps } from './selection/postings-bitmaps.ts';
 import type { Vector } from './vectors.ts';
 import { detach, findStem } from './words.ts';
 
@@ -93,6 +94,7 @@ export class DocumentStore {
   /** Its values are the ordinals of fields with INDEXMISSING that documents lack. */
   readonly missingFields = new Dictionary<Term>();
   readonly table: DocumentTable<Document>;
+  readonly postingsBitmaps = new PostingsBitmaps();
   readonly #dictionaries: readonly Dictionary<Term>[];
   readonly #current = new Map<string, Document>();
   readonly #terms: (Term | undefined)[] = [undefined];
@@ -143,7 +145,7 @@ export class DocumentStore {
   get memoryBytes(): number {
     const idBytes = (this.#terms.length + this.#freeIds.length) * FOOTPRINTS.growingSlot;
     const postingBytes = this.#postingCount * FOOTPRINTS.growingSlot;
-    const tableBytes = this.table.memoryBytes;
+    const tableBytes = this.table.memoryBytes + this.postingsBitmaps.memoryBytes;
     return this.#objectBytes + idBytes + postingBytes + tableBytes + this.#vectorBytes;
   }
 
@@ -341,7 +343,8 @@ export class DocumentStore {
     const ids = new Set(document.termIds.slice(this.#dictionaries.length));
     ids.delete(GAP_ID);
     this.#account(document, -1);
-    this.table.free(document.number);
+    const { number } = document;
+    this.table.free(number);
     document.number = NO_NUMBER;
     document.key = '';
     document.termIds = NOTHING;
@@ -353,6 +356,7 @@ export class DocumentStore {
     for (const id of ids) {
       const term = this.getTerm(id);
       if (term.stem !== undefined) stems.add(term.stem);
+      this.postingsBitmaps.deleteNumber(term, number);
       this.#unpost(term);
       if (term.count === 0) this.#deleteTerm(term);
     }
@@ -391,6 +395,7 @@ export class DocumentStore {
     }
     this.#postingCount -= postings.documents.length - kept.length;
     postings.documents = kept.slice();
+    this.postingsBitmaps.forget(postings);
   }
 }
 

@@ -19,6 +19,7 @@ export const FOOTPRINTS = {
   /** The object, its array of documents, and its places in a dictionary. */
   term: 72 + ARRAY_BYTES + MAP_ENTRY_BYTES + 12,
   stem: 48 + ARRAY_BYTES + 17 * SLOT_BYTES + MAP_ENTRY_BYTES,
+  keptBitmap: 72 + VECTOR_BYTES + MAP_ENTRY_BYTES,
   column: 48 + ARRAY_BYTES + 16 * SLOT_BYTES + MAP_ENTRY_BYTES,
   /** The object, its collections, and the typed array of its center. */
   vectorCodes: 512 + VECTOR_BYTES,

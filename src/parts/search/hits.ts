@@ -16,11 +16,14 @@ export type { Visibility };
 
 /** The object of a hit or of a ranked document, with its numbers and its place in an array. */
 export const HIT_BYTES = 100;
+/** Each spare hit of KNN must be measured, so it has only this many more spares than results. */
+const SPARE_NEIGHBORS = 64;
 const NO_DISTANCES: readonly number[] = [];
 
 export interface Hit {
   readonly key: string;
   readonly digest: number;
+  /** It is 0 if the request neither shows scores nor is ordered by them. */
   readonly score: number;
   /** One distance for each probe of the request. */
   readonly distances: readonly (number | undefined)[];
@@ -120,7 +123,7 @@ class HitFinder {
     }
     const { total, best } = yield* nearest === undefined
       ? this.#rankMatches(offset + limit + spareCount)
-      : this.rankNearest(nearest, nearest.count + spareCount);
+      : this.rankNearest(nearest, nearest.count + Math.min(spareCount, nearest.count + SPARE_NEIGHBORS));
     const count = nearest?.count ?? limit;
     const order = orderRanked(
       this.#matches,
@@ -151,14 +154,15 @@ class HitFinder {
     return { total, best: yield* ranking.takeFrom(0) };
   }
 
-  createHit(document: Document, score: number): Hit {
+  /** `nearestDistance` is the distance from the probe of KNN, if that has been measured. */
+  createHit(document: Document, score: number, nearestDistance?: number): Hit {
     const { probes, sortOrder } = this.#request;
     const { meter, store } = this.#matches;
     meter.charge(4 * COSTS.visit);
     const distances =
       probes.length === 0
         ? NO_DISTANCES
-        : probes.map((probe) => measureProbe(meter, probe, document));
+        : probes.map((probe, at) => (at === 0 ? nearestDistance : undefined) ?? measureProbe(meter, probe, document));
     const column = sortOrder?.column;
     const sortValue =
       column?.kind === 'distance'
@@ -212,12 +216,15 @@ class HitFinder {
 
   *#createHits(ranked: readonly Ranked[]): Steps<Hit[]> {
     const matches = this.#matches;
-    const { sortOrder, query } = this.#request;
+    const { sortOrder, query, hasScores } = this.#request;
     const isByScore = sortOrder === undefined && query.nearest === undefined;
     const hits: Hit[] = [];
     for (const { number, value } of ranked) {
       const document = matches.getDocument(number);
-      hits.push(this.createHit(document, isByScore ? (value as number) : matches.score(document)));
+      let score = 0;
+      if (isByScore) score = value as number;
+      else if (hasScores) score = matches.score(document);
+      hits.push(this.createHit(document, score, query.nearest && (value as number)));
       if (matches.meter.isStepOver()) yield;
     }
     return hits;
@@ -268,5 +275,5 @@ export function compareKeys(
   { key: one }: Pick<Hit, 'key'>,
   { key: other }: Pick<Hit, 'key'>,
 ): number {
-  return one.length - other.length || (one < other ? -1 : Number(one > other));
+  return one.length - other.length || (one > other ? 1 : -Number(one < other));
 }

@@ -10,6 +10,8 @@ export const COSTS = {
   clause: 10,
   /** Finding or marking the number of a document in a bitmap. */
   number: 5,
+  /** Reading the number of a document from an entry of postings. */
+  entry: 25,
 } as const;
 
 const STEP_UNITS = 200_000;

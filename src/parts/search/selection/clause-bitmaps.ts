@@ -4,7 +4,6 @@
 
 import type { Steps } from '../../datatypes/steps.ts';
 import type { ClauseBinder } from '../clause-binder.ts';
-import type { Document } from '../document-store.ts';
 import { propose } from '../matchers.ts';
 import { type Clause, isAbove, isBelow } from '../query.ts';
 import { DistanceBounds } from '../vector-codes/distance-bounds.ts';
@@ -15,7 +14,6 @@ import type { DocumentBitmap } from './document-bitmap.ts';
 const ENTRIES_PER_TEST = 16;
 /** Each level holds a bitmap or two, so deeper clauses are left to their matchers. */
 const DEPTH_MAX = 8;
-const STEP_ENTRIES = 4_096;
 
 export interface Narrowed {
   /** It may be the set that was passed in, so it must not be changed. */
@@ -109,26 +107,13 @@ export class ClauseBitmaps {
 
   /** Returns undefined if the clause has no postings, or if testing the documents is cheaper. */
   *#readPostings(clause: Clause, within: DocumentBitmap): Steps<Narrowed | undefined> {
-    const { meter } = this.#binder;
+    const { meter, store } = this.#binder;
     const matcher = this.#binder.getMatcher(clause);
     const candidates = yield* propose(matcher, ENTRIES_PER_TEST * within.count());
     if (candidates === undefined) return undefined;
     const documents = within.createEmpty();
-    const mark = (entries: readonly Document[], from: number, to: number) => {
-      for (let at = from; at < to; at++) {
-        const { number } = entries[at] as Document;
-        if (within.has(number)) documents.add(number);
-      }
-    };
-    for (const { documents: entries } of candidates.lists) {
-      // Later entries are newer than the snapshot.
-      const { length } = entries;
-      for (let from = 0; from < length; from += STEP_ENTRIES) {
-        const to = Math.min(length, from + STEP_ENTRIES);
-        mark(entries, from, to);
-        meter.charge(COSTS.visit + (to - from) * COSTS.number);
-        if (meter.isStepOver()) yield;
-      }
+    for (const postings of candidates.lists) {
+      yield* store.postingsBitmaps.find(postings, { within, found: documents, meter });
     }
     return { documents, isExact: this.#arePostingsExact(clause) };
   }

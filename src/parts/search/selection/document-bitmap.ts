@@ -17,6 +17,11 @@ export class DocumentBitmap {
     return this.#words.length;
   }
 
+  /** The set has room for the numbers below this. */
+  get capacity(): number {
+    return this.#words.length * WORD_BITS;
+  }
+
   get byteLength(): number {
     return this.#words.byteLength;
   }
@@ -45,9 +50,8 @@ export class DocumentBitmap {
     this.#words[at]! |= 1 << number;
   }
 
-  /** The number must be in the set. */
   delete(number: number): void {
-    this.#words[number >>> 5]! &= ~(1 << number);
+    if (this.has(number)) this.#words[number >>> 5]! &= ~(1 << number);
   }
 
   /** Returns the least number in the set that is greater than `number`, or -1 if there is none. */
@@ -87,6 +91,13 @@ export class DocumentBitmap {
   addAll(other: DocumentBitmap): void {
     const words = this.#words;
     for (let at = 0; at < words.length; at++) words[at]! |= other.#words[at]!;
+  }
+
+  /** Adds the members of both other sets. It must have room for them. */
+  addCommon(one: DocumentBitmap, other: DocumentBitmap): void {
+    const words = this.#words;
+    const length = Math.min(one.#words.length, other.#words.length);
+    for (let at = 0; at < length; at++) words[at]! |= one.#words[at]! & other.#words[at]!;
   }
 
   /** The other set must have room for the same numbers. */

@@ -188,6 +188,7 @@ function checkQuery(trial: Trial): number {
   const point = trial.createPoint();
   const options = ['DIALECT 2 PARAMS 4 origin', toBlob(...trial.origin), 'v', toBlob(...point)];
   if (keys !== undefined) options.push(`INKEYS ${keys.length} ${keys.join(' ')}`);
+  if (random.chance(0.5)) options.push('WITHSCORES');
   let query = filter.text;
   const isNearest = random.chance(0.4);
   if (isNearest) {
@@ -231,7 +232,7 @@ test('a page by score is a part of the list of all matches', () => {
   }
 });
 
-test('a sorted page tests only its own hits, and a count reads no document', (t) => {
+test('a sorted page tests no document, and a count reads no document', (t) => {
   const fixture = new SearchFixture('SCHEMA kind TAG price NUMERIC text TEXT');
   for (let n = 0; n < 4_000; n++) {
     fixture.put(`k${n}`, toHash({ kind: n % 10 > 0 ? 'a' : 'b', price: n % 100, text: 'bikes' }));
@@ -250,7 +251,10 @@ test('a sorted page tests only its own hits, and a count reads no document', (t)
     equal(getDocument.mock.callCount(), 0, query);
     for (const offset of [0, total / 2]) {
       scan.mock.resetCalls();
-      equal(fixture.search(query, 'DIALECT 2 SORTBY price LIMIT', offset, 10).total, total);
+      const options = ['DIALECT 2 SORTBY price LIMIT', offset, 10];
+      equal(fixture.search(query, ...options).total, total);
+      equal(scan.mock.callCount(), 0, query);
+      fixture.search(query, ...options, 'WITHSCORES');
       equal(scan.mock.callCount(), 10 + 256, 'the page and its spare hits get scores');
     }
   }

@@ -138,9 +138,9 @@ function checkFewAreMeasured(t: TestContext, fixture: SearchFixture, elements: n
     const rows = fixture.search('*=>[KNN 10 @v $v]', ...options).listRows();
     radius = rows[9]?.distances[0] as number;
   });
-  // The page keeps 256 spare hits, and reads each hit once more.
-  const measured = nearestReads - 266;
-  ok(measured >= 266 && measured < 450, `KNN has measured ${measured} vectors`);
+  // The page keeps 74 spare hits, and reads each hit once more.
+  const measured = nearestReads - 84;
+  ok(measured >= 84 && measured < 200, `KNN has measured ${measured} vectors`);
   if (radius < 0) return;
   const rangeReads = countReads(t, () => {
     equal(fixture.search(`@v:[VECTOR_RANGE ${radius} $v]`, ...options, 'LIMIT 0 0').total, 10);

@@ -92,9 +92,11 @@ export class VectorCodes {
       const firstNumber = number - (number % BLOCK_DOCUMENTS);
       block = { firstNumber, center: this.#center, rows: NO_ROWS, usedBytes: 0 };
       this.#blocks.set(firstNumber, block);
+      // While an index grows, a block is likely to become as long as the block before it.
+      this.#resize(block, this.#blocks.get(firstNumber - BLOCK_DOCUMENTS)?.usedBytes ?? 0);
     }
     this.#append(block, number);
-    this.#shrink(block);
+    if (block.usedBytes === 0) this.#shrink(block);
     const [outdated] = this.#outdated;
     if (outdated !== undefined) this.#encodeAgain(outdated);
     else if (--this.#writesUntilCheck <= 0 && !this.isEmpty) this.#checkCenter();
