@@ -107,7 +107,6 @@ export class DocumentStore {
   readonly #awaitingCompaction = new Set<Postings>();
   #version = 0;
   #totalLength = 0;
-  #expiringCount = 0;
   #postingCount = 0;
   #objectBytes = 0;
   #vectorBytes = 0;
@@ -123,11 +122,6 @@ export class DocumentStore {
   /** The latest document of each key. */
   get current(): ReadonlyMap<string, Document> {
     return this.#current;
-  }
-
-  /** The number of current documents that have an expiry time. */
-  get expiringCount(): number {
-    return this.#expiringCount;
   }
 
   get averageLength(): number {
@@ -261,7 +255,6 @@ export class DocumentStore {
     this.retire(key);
     document.number = this.table.add(document);
     this.#current.set(document.key, document);
-    if (expiresAtMs !== NEVER) this.#expiringCount += 1;
   }
 
   /** Removes the document of a key from all later versions. */
@@ -271,7 +264,6 @@ export class DocumentStore {
     this.#current.delete(key);
     this.table.retire(document.number);
     document.retiredAt = ++this.#version;
-    if (document.expiresAtMs !== NEVER) this.#expiringCount -= 1;
     this.#retired.add(document);
   }
 

@@ -123,7 +123,10 @@ class HitFinder {
     }
     const { total, best } = yield* nearest === undefined
       ? this.#rankMatches(offset + limit + spareCount)
-      : this.rankNearest(nearest, nearest.count + Math.min(spareCount, nearest.count + SPARE_NEIGHBORS));
+      : this.rankNearest(
+          nearest,
+          nearest.count + Math.min(spareCount, nearest.count + SPARE_NEIGHBORS),
+        );
     const count = nearest?.count ?? limit;
     const order = orderRanked(
       this.#matches,
@@ -162,7 +165,10 @@ class HitFinder {
     const distances =
       probes.length === 0
         ? NO_DISTANCES
-        : probes.map((probe, at) => (at === 0 ? nearestDistance : undefined) ?? measureProbe(meter, probe, document));
+        : probes.map(
+            (probe, at) =>
+              (at === 0 ? nearestDistance : undefined) ?? measureProbe(meter, probe, document),
+          );
     const column = sortOrder?.column;
     const sortValue =
       column?.kind === 'distance'

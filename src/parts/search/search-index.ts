@@ -2,13 +2,14 @@
 //
 //   FT.CREATE   definition.ts, schema-field.ts
 //   a write     source.ts ─► analysis.ts ─► document-store.ts ─► saved-index.ts
-//   FT.SEARCH   search-request.ts, query-parser.ts ─► clause-binder.ts ─► hits.ts ─► result-page.ts
+//   FT.SEARCH   search-request.ts, query-parser.ts ─► clause-binder.ts ─► selection/ ─► hits.ts
+//               ─► result-page.ts
 //
 // All long work runs in steps, between which the caller may pause. Writes and loads run one at a
 // time, and to their end. Queries and saves may run between their steps, and each sees a snapshot.
 // A caller that gives up a query or a save must call its `return()`, which closes the snapshot.
 
-import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
+import type { Steps } from '../datatypes/steps.ts';
 import { analyze } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
 import { DocumentStore } from './document-store.ts';
@@ -16,6 +17,7 @@ import { ResultPage, type SearchOptions } from './result-page.ts';
 import { decodeChunk, encodeChunks } from './saved-index.ts';
 import type { SearchRequest } from './search-request.ts';
 import { type Source, SourceReader } from './source.ts';
+import { WorkMeter } from './work-meter.ts';
 
 /** The documents that could not be indexed, since this object was created. */
 export interface IndexingFailures {
@@ -105,16 +107,13 @@ export class SearchIndex {
   /** Counts the documents that have not expired. */
   *count(nowMs: number): Steps<number> {
     const store = this.#store;
-    if (store.expiringCount === 0) return this.size;
+    const { expiries } = store.table;
+    if (expiries === undefined) return this.size;
     const snapshot = store.openSnapshot();
     try {
-      let count = 0;
-      const { documents } = store.all;
-      for (let at = documents.length - 1; at >= 0; at--) {
-        if (snapshot.contains(documents[at]!) && documents[at]!.expiresAtMs > nowMs) count += 1;
-        if (at % (4 * STEP_ELEMENTS) === 0) yield;
-      }
-      return count;
+      const hasExpired = (number: number) => expiries.get(number) <= nowMs;
+      const expired = yield* snapshot.documents.filter(new WorkMeter(), hasExpired);
+      return snapshot.documents.count() - expired.count();
     } finally {
       snapshot.close();
     }

@@ -54,7 +54,10 @@ export class PostingsBitmaps {
     }
     // The last entry may be incomplete, and lack its number. So it is read each time.
     while (kept.readCount < length - 1) {
-      const entries = documents.slice(kept.readCount, Math.min(length - 1, kept.readCount + STEP_ENTRIES));
+      const entries = documents.slice(
+        kept.readCount,
+        Math.min(length - 1, kept.readCount + STEP_ENTRIES),
+      );
       this.#extend(postings, kept, entries);
       meter.charge(entries.length * COSTS.entry);
       if (meter.isStepOver()) yield;
@@ -80,7 +83,8 @@ export class PostingsBitmaps {
   }
 
   #keep(postings: NumberedPostings, numberCount: number): KeptBitmap | undefined {
-    if (postings.documents.length < Math.max(ENTRIES_MIN, SHARE_MIN * numberCount)) return undefined;
+    if (postings.documents.length < Math.max(ENTRIES_MIN, SHARE_MIN * numberCount))
+      return undefined;
     let kept = this.#kept.get(postings);
     if (kept === undefined) {
       kept = { bitmap: new DocumentBitmap(), readCount: 0 };
@@ -90,7 +94,11 @@ export class PostingsBitmaps {
     return kept;
   }
 
-  #extend(postings: NumberedPostings, kept: KeptBitmap, entries: NumberedPostings['documents']): void {
+  #extend(
+    postings: NumberedPostings,
+    kept: KeptBitmap,
+    entries: NumberedPostings['documents'],
+  ): void {
     const { bitmap } = kept;
     const bytes = bitmap.byteLength;
     for (const { number } of entries) bitmap.add(number);
