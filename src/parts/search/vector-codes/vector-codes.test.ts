@@ -1,12 +1,13 @@
 // Whether the bounds of distances are true for any vectors, and narrow for vectors like real ones.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { SimRandom } from '../../../../sim/world/sim-random.ts';
 import { SearchFixture, toBlob, toHash } from '../../../../test/support/search-fixture.ts';
 import { DocumentTable } from '../selection/document-table.ts';
 import { joinVectors, METRICS, measureDistance, type VectorSpace } from '../vectors.ts';
 import { WorkMeter } from '../work-meter.ts';
+import { ROW } from './code-multiplier.ts';
 import { DistanceBounds } from './distance-bounds.ts';
 import { VectorCodes } from './vector-codes.ts';
 
@@ -89,6 +90,22 @@ test('every distance is within its bounds, while vectors are replaced and the ce
     boundedCount += checkBounds(random, space, random.between(20, 500));
   }
   ok(boundedCount > 40_000, `${boundedCount} distances had bounds`);
+});
+
+test('canary: the check detects rows that understate their error', (t) => {
+  const { setFloat64 } = DataView.prototype;
+  t.mock.method(
+    DataView.prototype,
+    'setFloat64',
+    function (this: DataView, at: number, value: number) {
+      setFloat64.call(this, at, at === ROW.error ? value / 4 : value, true);
+    },
+  );
+  const random = new SimRandom(1);
+  const space: VectorSpace = { elementType: 'FLOAT32', metric: 'L2', dimensions: 16 };
+  throws(() => {
+    for (let round = 0; round < 20; round++) checkBounds(random, space, 100);
+  }, /≤/);
 });
 
 test('the products of long vectors do not overflow, and their block is read in parts', () => {
