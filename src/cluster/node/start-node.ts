@@ -20,7 +20,7 @@ const REQUEST_TIMEOUT_MS = 3_000;
 
 /** Starts a node. Rejects with the errors of Engine, Network.open and ClusterMap. */
 export async function startNode(host: Host, options: NodeOptions): Promise<Node> {
-  const { topology: configured, self, holdsUpgrade, release } = options;
+  const { topology: configured, self, release } = options;
   const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
   const owner = { clusterId: configured.clusterId, nodeId: self };
   if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
@@ -37,6 +37,8 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const known = { directory: engine.identity, joined: options.clusterUuid };
     const topology = await loadTopology(engine, configured);
     const { clock, random } = host;
+    // A single node uses its release without recording it, so only its files tell that it has.
+    const holdsUpgrade = options.holdsUpgrade === true && !engine.hasNewestFormat();
     map = new ClusterMap({ topology, self, clock, random, preset, holdsUpgrade, release });
     map.time.recordStoredTime(engine.newestTime());
     const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;

@@ -263,9 +263,13 @@ export class TableStore {
     });
   }
 
+  get hasNewestFormat(): boolean {
+    return this.#manifest.isOfEarlierFormat !== true;
+  }
+
   /** The format of new tables, and of the manifest that lists them. */
   get writtenFormat(): WritableFormat {
-    const isEarlier = this.#manifest.isOfEarlierFormat && this.#needsEarlierFormat?.();
+    const isEarlier = !this.hasNewestFormat && this.#needsEarlierFormat?.();
     return isEarlier ? FORMAT_WITHOUT_PREFIX_INDEX : TABLE_FORMAT;
   }
 

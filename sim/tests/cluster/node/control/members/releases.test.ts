@@ -9,7 +9,7 @@ import {
 } from '../../../../../../src/base/release.ts';
 import { formatCondition } from '../../../../../../src/cluster/node/conditions/condition.ts';
 import { withChangedMember, withNextEpoch } from '../../../../../../src/cluster/topology/steps.ts';
-import { SimCluster } from '../../../../../cluster/cluster.ts';
+import { LATEST, SimCluster } from '../../../../../cluster/cluster.ts';
 import { FakePeer } from '../../../../../cluster/fake-peer.ts';
 import { SimWorld } from '../../../../../world/sim-host.ts';
 
@@ -32,8 +32,15 @@ async function startCluster(size: number, release: number) {
     const releases = cluster.running().map(({ members }) => members.report().release);
     deepEqual(new Set(releases), new Set([expected]));
   };
+  /** Writes a value that is larger than a memtable, and waits for its table. */
+  const flush = async (name: string) => {
+    const change = { kind: 'put', value: Buffer.alloc(4_096), expiresAt: 0 } as const;
+    const request = { keyspace: LATEST, key: Buffer.from('key'), change };
+    equal((await world.settle(cluster.node(name)!.write(request))).kind, 'ok');
+    await world.runFor(1_000);
+  };
   await start(...cluster.names);
-  return { world, cluster, start, upgrade, decide, expectRelease };
+  return { world, cluster, start, upgrade, decide, expectRelease, flush };
 }
 
 test('the release rises with the last member, and survives restarts without it', async () => {
@@ -105,10 +112,26 @@ test('a single node that holds the upgrade open keeps the previous release', asy
   const s = await startCluster(1, UNNUMBERED_RELEASE);
   s.cluster.holdsUpgrade = true;
   await s.upgrade('n1');
+  await s.flush('n1');
+  await s.upgrade('n1');
   s.expectRelease(OLDEST_RELEASE);
   equal((await s.world.settle(s.cluster.node('n1')!.members.finishUpgrade())).kind, 'decided');
   await s.upgrade('n1');
   s.expectRelease(OWN_RELEASE);
+});
+
+test('a single node that has written the new format holds no upgrade open', async () => {
+  const s = await startCluster(1, OLDEST_RELEASE);
+  await s.upgrade('n1');
+  await s.flush('n1');
+  s.cluster.holdsUpgrade = true;
+  await s.upgrade('n1');
+  s.expectRelease(OWN_RELEASE);
+  const node = s.cluster.node('n1')!;
+  ok(!node.conditions().some(({ kind }) => kind === 'upgrade'));
+  const { members, copies: keyspaces } = s.cluster.topology;
+  const joining = node.members.join({ ...members[0]!, keyspaces, release: OLDEST_RELEASE });
+  await rejects(s.world.settle(joining), { fix: /Start it with release 0.7.0/ });
 });
 
 for (const recorded of [UNNUMBERED_RELEASE, OLDEST_RELEASE - 1]) {
