@@ -41,7 +41,11 @@ import { USAGE as VALUE_FILES_USAGE, run as valueFiles } from './large-node/valu
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
 import { run as overload } from './overload.ts';
+import { blocking } from './parts/blocking.ts';
 import { growth } from './parts/growth.ts';
+import { hotKey } from './parts/hot-key.ts';
+import { localReads } from './parts/local-reads.ts';
+import { processes } from './parts/processes.ts';
 import { run as rebuild } from './rebuild.ts';
 import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
@@ -60,12 +64,18 @@ interface Benchmark {
 }
 
 const STANDARD = withSections(PARTS);
-const SEPARATE = withSections([everyday, rollingRestart, transfer, loading, distance]);
+const SEPARATE = withSections([transfer, loading, distance]);
 
 const ON_CLUSTER = [
   keyCount,
   applications,
   collections,
+  blocking,
+  hotKey,
+  localReads,
+  processes,
+  everyday,
+  rollingRestart,
   aging,
   nodeDown,
   expiry,

@@ -7,16 +7,12 @@ import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-
 import { resetPage, writePart } from './figures-page.ts';
 import { describeMachine } from './machine.ts';
 import { acrossGroups } from './parts/across-groups.ts';
-import { blocking } from './parts/blocking.ts';
 import { failover } from './parts/failover.ts';
-import { hotKey } from './parts/hot-key.ts';
 import { inMemory } from './parts/in-memory.ts';
 import { jobs } from './parts/jobs.ts';
 import { largeData } from './parts/large-data.ts';
 import { latency } from './parts/latency.ts';
 import { linearizable } from './parts/linearizable.ts';
-import { localReads } from './parts/local-reads.ts';
-import { processes } from './parts/processes.ts';
 import { scaling } from './parts/scaling.ts';
 import { scan } from './parts/scan.ts';
 import { serverDeath } from './server-death/server-death.ts';
@@ -28,13 +24,9 @@ import { serverDeath } from './server-death/server-death.ts';
 const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [inMemory, 1_200],
   [jobs, 300],
-  [blocking, 270],
   [linearizable, 360],
   [scaling, 780],
-  [hotKey, 180],
-  [localReads, 300],
   [acrossGroups, 420],
-  [processes, 210],
   [latency, 330],
   [failover, 210],
   [serverDeath, 360],
