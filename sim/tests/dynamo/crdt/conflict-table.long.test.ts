@@ -1,6 +1,7 @@
 // Runs each row of the manual's table of conflicts on a simulated cluster, and compares what every
 // node returns afterwards with the row. The rows are read from the page, so they cannot differ from
-// the test. Each row has a key of its own, and all rows share one cut.
+// the test. further-conflicts.md has the rarer cases. Each row has a key of its own, and all rows
+// share one cut.
 
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -27,7 +28,7 @@ interface Row {
   readonly result: string;
 }
 
-const PAGE = new URL('../../../../docs/reference/conflicts.md', import.meta.url);
+const PAGES = ['../../../../docs/reference/conflicts.md', 'further-conflicts.md'];
 const LARGE_VALUE = 'x'.repeat(100_000);
 const STEP_PAUSE_MS = 100;
 /** The nodes notice a cut, and elect leaders, within this time. */
@@ -43,9 +44,15 @@ const READS: Readonly<Record<string, readonly string[]>> = {
   list: ['LRANGE', 'k', '0', '-1'],
 };
 
-function parseRows(page: string): Row[] {
+function readTableLines(path: string): string[] {
+  const page = readFileSync(new URL(path, import.meta.url), 'utf8');
   const lines = page.split('\n').filter((line) => line.startsWith('|'));
-  return lines.slice(2).map((line, index) => {
+  ok(lines.length > 2, `${path} has no rows`);
+  return lines.slice(2);
+}
+
+function parseRows(lines: readonly string[]): Row[] {
+  return lines.map((line, index) => {
     const [, name = '', before = '', during = '', result = ''] = line.split(/ *\| */);
     const key = `key-${index}`;
     return { name, key, before: parseSteps(before), during: parseSteps(during), result };
@@ -111,7 +118,7 @@ class ConflictCluster extends RedisDataCenters {
 }
 
 test('each conflict leaves what the table of the manual says', async (t) => {
-  const rows = parseRows(readFileSync(PAGE, 'utf8')).flatMap((row) => [row, ...mirror(row)]);
+  const rows = parseRows(PAGES.flatMap(readTableLines)).flatMap((row) => [row, ...mirror(row)]);
   ok(rows.length > 0);
   const sim = new ConflictCluster(1, {
     sites: { east: 3, west: 2 },
