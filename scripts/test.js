@@ -28,8 +28,8 @@
 // by node:test; types and lint count as one test each. The times of all files are written to
 // .kvorum/test-times.tsv.
 
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { availableParallelism } from 'node:os';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ROOT } from './checkout.js';
 import { ensureSetUp } from './setup.js';
@@ -102,6 +102,7 @@ function selectRuns() {
 
 async function runForeground() {
   if (realNodes.length + shaped.length > 0) await buildProgram();
+  sharePackage();
   await installation;
   for (const shape of shapes) {
     const ofShape = runs.filter((run) => run.shape === shape).map(({ file }) => file);
@@ -161,6 +162,13 @@ async function buildProgram() {
   const result = await runCheck('build', ['scripts/build.js', folder]);
   record(result);
   if (result.failed === 0) process.env.TESTED_PROGRAM = join(folder, 'kvorum.js');
+}
+
+/** Lets the first test that packs the checkout leave the package for the other tests. */
+function sharePackage() {
+  const folder = mkdtempSync(join(tmpdir(), 'kvorum-packed-'));
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+  process.env.TESTED_PACKAGE_FOLDER = folder;
 }
 
 async function runInParallel(tasks) {

@@ -20,7 +20,7 @@ export interface Selection {
 }
 
 /** The processor time that the mutants of a change may take. */
-export const BUDGET_SECONDS = 100;
+const BUDGET_SECONDS = 60;
 /** The usual processor time of a killer of each suite, with the start of its process. */
 const QUICK_KILLER_SECONDS = 3;
 const LONG_KILLER_SECONDS = 6;
