@@ -130,9 +130,22 @@ function formatSortKey({ sortValue }: Row): Reply {
   return toBytes(typeof sortValue === 'number' ? `#${formatNumber(sortValue)}` : `$${sortValue}`);
 }
 
-/** `documents` is the number of documents that have not expired. */
-export function infoReply(index: SearchIndex, documents: number, protocol: 2 | 3): Reply {
+/** What a node knows of an index that it is still building, or that does not fit. */
+interface IncompleteIndex {
+  readonly memoryBytes: number;
+  /** The reason if the index does not fit. */
+  readonly overflow: string | undefined;
+}
+
+/** `documents` is the number of documents that have not expired. An incomplete index is empty. */
+export function infoReply(
+  index: SearchIndex,
+  documents: number,
+  protocol: 2 | 3,
+  incomplete?: IncompleteIndex,
+): Reply {
   const { definition, failures } = index;
+  const overflow = incomplete?.overflow;
   const entries: Entry[] = [
     ['index_name', toBytes(definition.name)],
     ['index_options', definition.tuningOptions.map(simple)],
@@ -146,8 +159,8 @@ export function infoReply(index: SearchIndex, documents: number, protocol: 2 | 3
     ['vector_index_sz_mb', toDouble(index.vectorBytes / MEBIBYTE)],
     ...toZeros(UNUSED_FIGURES),
     ['hash_indexing_failures', failures.count],
-    ['indexing', 0],
-    ['percent_indexed', toDouble(1)],
+    ['indexing', incomplete !== undefined && overflow === undefined ? 1 : 0],
+    ['percent_indexed', toDouble(incomplete === undefined ? 1 : 0)],
     ['gc_stats', toMap(toZeros(UNUSED_GC_FIGURES))],
     ['cursor_stats', toMap(toZeros(UNUSED_CURSOR_FIGURES))],
   ];
@@ -156,10 +169,14 @@ export function infoReply(index: SearchIndex, documents: number, protocol: 2 | 3
   }
   const errors = toMap([
     ['indexing failures', failures.count],
-    ['last indexing error', toBytes(failures.last?.reason ?? 'N/A')],
+    [
+      'last indexing error',
+      overflow === undefined ? toBytes(failures.last?.reason ?? 'N/A') : Buffer.from(overflow),
+    ],
     ['last indexing error key', toBytes(failures.last?.key ?? 'N/A')],
+    ['background indexing status', simple(overflow === undefined ? 'OK' : 'OOM failure')],
   ]);
-  const memory = toDouble(index.memoryBytes / MEBIBYTE);
+  const memory = toDouble((incomplete ?? index).memoryBytes / MEBIBYTE);
   return toMap([...entries, ['total_index_memory_sz_mb', memory], ['Index Errors', errors]]);
 }
 

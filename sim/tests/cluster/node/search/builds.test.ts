@@ -174,3 +174,37 @@ test('an altered index gives way to its successor if both do not fit', async () 
   equal(keysOf(await scenario.sendAll('n1', queries)).length, 40);
   equal(figuresOf('n1').overflows, 0);
 });
+
+/** Returns some values of FT.INFO, also of its nested lists. */
+function readInfo(reply: Value, ...names: string[]): string[] {
+  const words = ([reply] as unknown[]).flat(Number.POSITIVE_INFINITY).map(String);
+  return names.map((name) => String(words[words.indexOf(name) + 1]));
+}
+
+test('FT.INFO does not wait for a long build, and says that it is running', async (t) => {
+  const { scenario, nodeOf } = await beginSearch();
+  const release = holdSteps(t, nodeOf('n2'), 'copies');
+  const early = await scenario.send('n2', 'FT.INFO', 'docs');
+  deepEqual(readInfo(early, 'index_name', 'indexing', 'percent_indexed'), ['docs', '1', '0']);
+  release();
+  const late = await scenario.send('n2', 'FT.INFO', 'docs');
+  deepEqual(readInfo(late, 'num_docs', 'indexing', 'percent_indexed'), ['2', '0', '1']);
+});
+
+test('an index that does not fit can be described, and dropped with its documents', async () => {
+  const { scenario } = await beginSearch(3, SMALL_MEMORY);
+  equal(await scenario.send('n1', ...CREATE_VECTORS.split(' ')), 'OK');
+  for (let at = 0; at < 80; at++) await scenario.send('n1', 'HSET', `v:${at}`, 'v', VECTOR);
+  await scenario.send('n1', 'SET', 'v:string', 'kept');
+  const info = await scenario.send('n2', 'FT.INFO', 'large');
+  deepEqual(readInfo(info, 'indexing', 'background indexing status'), ['0', 'OOM failure']);
+  match(String(readInfo(info, 'last indexing error')), /large does not fit into node n2/);
+  const drop = ['FT.DROPINDEX', 'large', 'DD'];
+  await scenario.send('n1', ...'ACL SETUSER half on >secret %R~* ~v:1* +@all'.split(' '));
+  const refusal = await scenario.sendAll('n2', [['AUTH', 'half', 'secret'], drop]);
+  match((refusal as ReplyError).text, /^NOPERM .* to delete/);
+  equal(await scenario.send('n1', 'DBSIZE'), 83);
+  equal(await scenario.send('n2', ...drop), 'OK');
+  deepEqual(await scenario.send('n3', 'KEYS', 'v:*'), ['v:string']);
+  deepEqual(await scenario.send('n3', 'FT._LIST'), ['docs']);
+});

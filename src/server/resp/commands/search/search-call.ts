@@ -5,6 +5,10 @@ import type { IndexName } from '../../../../cluster/node/search/index-definition
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import type { IndexRecord } from '../../../../cluster/topology/index-records.ts';
 import { databaseAt } from '../../../../dynamo/protocol/keyspace.ts';
+import {
+  type IndexDefinition,
+  parseRecordedDefinition,
+} from '../../../../parts/search/definition.ts';
 import { SearchError } from '../../../../parts/search/option-reader.ts';
 import type { SearchIndex } from '../../../../parts/search/search-index.ts';
 import { NO_KEYS } from '../../../../redis/commands/command.ts';
@@ -57,13 +61,25 @@ export function toServerRow(row: SearchRow): ServerRow {
   };
 }
 
-export async function openIndex(call: ClientCall, search: SearchIndexes): Promise<SearchIndex> {
-  const opened = await search.open(indexNameOf(call), (definition) => {
-    checkIndexRights(call, definition);
-  });
+/** Returns the definition that the command names, if the caller may use it. */
+export async function findRecord(call: ClientCall, search: SearchIndexes): Promise<IndexRecord> {
+  const record = await search.definitions.find(indexNameOf(call));
+  if (record === undefined) throw UNKNOWN_INDEX;
+  checkIndexRights(call, parseRecordedDefinition(record.words));
+  return record;
+}
+
+/** Rejects like SearchIndexes.open(). */
+export async function openIndex(
+  call: ClientCall,
+  search: SearchIndexes,
+  { name, checkActive }: { readonly name: IndexName; readonly checkActive?: () => void },
+): Promise<SearchIndex> {
+  const checkRights = (definition: IndexDefinition) => checkIndexRights(call, definition);
+  const opened = await search.open(name, checkRights, { ...(checkActive && { checkActive }) });
   if (opened === undefined) throw UNKNOWN_INDEX;
   // The user may have lost its rights while the index was built.
-  checkIndexRights(call, opened.index.definition);
+  checkRights(opened.index.definition);
   return opened.index;
 }
 

@@ -8,34 +8,20 @@ import {
   parseRecordedDefinition,
 } from '../../../../parts/search/definition.ts';
 import { abbreviate, SearchError } from '../../../../parts/search/option-reader.ts';
-import type { SearchIndex } from '../../../../parts/search/search-index.ts';
 import { ARGUMENTS_MAX } from '../../../../parts/search/search-request.ts';
-import { withCommand } from '../../../../redis/commands/call.ts';
-import { deleteKeys } from '../../../../redis/commands/keys/keys.ts';
-import {
-  error,
-  isError,
-  lineWithBytes,
-  OK,
-  type Reply,
-} from '../../../../redis/commands/replies/reply.ts';
-import {
-  checkIndexRights,
-  mayDeleteDocument,
-  mayUseIndex,
-} from '../../../../redis/commands/search/index-rights.ts';
-import { infoReply } from '../../../../redis/commands/search/search-replies.ts';
-import { inBatches, TimeSlices } from '../../../../redis/commands/time-slices.ts';
+import { lineWithBytes, OK, type Reply } from '../../../../redis/commands/replies/reply.ts';
+import { checkIndexRights, mayUseIndex } from '../../../../redis/commands/search/index-rights.ts';
 import type { RowTraits } from '../../../../redis/commands/traits.ts';
 import { type ClientCall, serverCommands } from '../../../../redis/server-state/client-call.ts';
 import { ALIAS_ROWS } from './alias-commands.ts';
+import { describeIndex } from './describe-index.ts';
+import { dropIndex } from './drop-index.ts';
 import { runQuery } from './run-query.ts';
 import {
   INDEX_CHANGE,
   INDEX_USE,
   indexNameOf,
   listRecords,
-  openIndex,
   type SearchRow,
   toBuffer,
   toByteString,
@@ -43,15 +29,8 @@ import {
   UNKNOWN_INDEX,
 } from './search-call.ts';
 
-/** The keys that FT.DROPINDEX deletes at once. */
-const DELETED_KEYS_MAX = 1_000;
-
 /** Libraries compare this text with that of Redis. */
 const INDEX_EXISTS = new SearchError('Index already exists');
-
-const NO_KEY_PERMISSION = error(
-  'NOPERM this user has no permissions to delete one of the documents of the index',
-);
 
 const INDEX_DROP: RowTraits = { ...INDEX_CHANGE, inTransaction: 'refused' };
 
@@ -85,7 +64,7 @@ const ROWS: readonly SearchRow[] = [
     syntax: 'index [DD]',
     summary: 'Drops an index. With DD, it also deletes its documents.',
     complexity: 'O(1), or O(N) for N deleted documents',
-    run: (call, search) => dropIndex(call, search, hasOption(call, 'DD')),
+    run: (call, search) => dropIndex(call, search, { deletesDocuments: hasOption(call, 'DD') }),
   },
   {
     name: 'ft.drop',
@@ -96,7 +75,8 @@ const ROWS: readonly SearchRow[] = [
     syntax: 'index [KEEPDOCS]',
     summary: 'The earlier form of FT.DROPINDEX. It deletes the documents by default.',
     complexity: 'O(N) for N deleted documents',
-    run: (call, search) => dropIndex(call, search, !hasOption(call, 'KEEPDOCS')),
+    run: (call, search) =>
+      dropIndex(call, search, { deletesDocuments: !hasOption(call, 'KEEPDOCS') }),
   },
   {
     name: 'ft.search',
@@ -116,7 +96,7 @@ const ROWS: readonly SearchRow[] = [
     traits: INDEX_USE,
     categories: '@read @slow @search',
     syntax: 'index',
-    summary: 'Describes an index, and counts its documents exactly.',
+    summary: 'Describes an index. It counts the documents exactly unless `indexing` is 1.',
     run: describeIndex,
   },
   {
@@ -171,48 +151,12 @@ async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Repl
   return OK;
 }
 
-/** The documents are deleted first, so that the command can be repeated after a failure. */
-async function dropIndex(call: ClientCall, search: SearchIndexes, deletesDocuments: boolean) {
-  const name = indexNameOf(call);
-  if (deletesDocuments) {
-    const failure = await deleteDocuments(call, await openIndex(call, search));
-    if (failure !== undefined) return failure;
-  }
-  await search.definitions.update(name, (words) => {
-    if (words === undefined) throw UNKNOWN_INDEX;
-    checkIndexRights(call, parseRecordedDefinition(words));
-    return undefined;
-  });
-  return OK;
-}
-
 /** Looks for the only option of a command. Some clients send an empty argument in its place. */
 function hasOption({ args }: ClientCall, option: string): boolean {
   const words = args.slice(2).filter(({ length }) => length > 0);
   const unknown = words.map(toByteString).find((word) => word.toUpperCase() !== option);
   if (unknown === undefined) return words.length > 0;
   throw new SearchError(`Unknown argument \`${abbreviate(unknown)}\``);
-}
-
-async function deleteDocuments(call: ClientCall, index: SearchIndex): Promise<Reply | undefined> {
-  const slices = new TimeSlices(call.server.clock);
-  const keys = await slices.filter(index.keys(), () => true);
-  if (!call.caller.account.mayAll) {
-    const forbidden = await slices.filter(keys, (key) => !mayDeleteDocument(call, key));
-    if (forbidden.length > 0) return NO_KEY_PERMISSION;
-  }
-  for (const some of inBatches([keys], DELETED_KEYS_MAX)) {
-    const args = [call.args[0] as Buffer, ...some.map(toBuffer)];
-    const reply = await deleteKeys(withCommand(call, call.command, args));
-    if (isError(reply)) return reply;
-  }
-  return undefined;
-}
-
-async function describeIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
-  const index = await openIndex(call, search);
-  const documents = await search.run(index.count(call.store.wallMs()));
-  return infoReply(index, documents, call.session.protocol);
 }
 
 async function listIndexes(call: ClientCall, search: SearchIndexes): Promise<Reply> {
