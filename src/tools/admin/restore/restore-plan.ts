@@ -155,10 +155,11 @@ function chooseDefinitions(
   request: RestoreRequest,
   indexes: readonly SavedIndex[],
 ): Definitions | undefined {
-  const { isKeysOnly, manifest } = request;
+  const { into, isKeysOnly, keyspace, manifest, match } = request;
   if (isKeysOnly || manifest.definitions === undefined) return undefined;
+  if ((into ?? match) !== undefined && indexes.length === 0) return undefined;
   const { users, libraries, settings = {} } = manifest.definitions;
-  const isWhole = (request.into ?? request.keyspace ?? request.match) === undefined;
+  const isWhole = (into ?? keyspace ?? match) === undefined;
   const others = isWhole ? { users, libraries, settings } : { users: [], libraries: [] };
   return indexes.length === 0 ? others : { ...others, indexes: [...indexes] };
 }
