@@ -65,7 +65,7 @@ async function findDocuments(
   }
 }
 
-/** Returns the error if it fails. The rights on all keys are checked before the first is deleted. */
+/** Returns the error if it fails. The rights on all keys are checked first. */
 async function deleteDocuments(call: ClientCall, listKeys: KeyListing): Promise<Reply | undefined> {
   const slices = new TimeSlices(call.server.clock);
   const mayDelete = async (keys: readonly string[]) => {
