@@ -5,9 +5,13 @@
 //
 // A build has a follower of its own, so that it delays no query of another index. When the index
 // joins, the shared cursor goes back to the older of the two cursors.
+//
+// The key of an undecided transaction stops the shared follower, but must fail only the queries of
+// the indexes that cover it. So meanwhile each query makes a pass for its index alone.
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
+import { UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import { CLOSED, type HeldIndex } from './held-index.ts';
 import type { FollowerProgress } from './index-consumers.ts';
@@ -41,8 +45,10 @@ export class DatabaseIndexes {
   readonly #builds = new Map<HeldIndex, Waiters>();
   /** The functions that start the builds beyond BUILDS_MAX. */
   readonly #queuedBuilds: (() => void)[] = [];
-  /** The queries that wait for a pass which has not begun. */
-  #nextPass: Waiters | undefined;
+  /** The queries that wait for a pass which has not begun: of all indexes, or of one index. */
+  readonly #nextPasses = new Map<HeldIndex | 'all', Waiters>();
+  /** Defined while an undecided transaction stops the shared follower. */
+  #alone: Map<HeldIndex, IndexFollower> | undefined;
   #stragglerPass: StragglerPass | undefined;
   #isMaintaining = false;
 
@@ -87,7 +93,7 @@ export class DatabaseIndexes {
       }
       this.#shared.waitingCount += 1;
       try {
-        await this.#requestPass().wait(checkWait);
+        await this.#waitForPass(index, checkWait);
       } finally {
         this.#shared.waitingCount -= 1;
       }
@@ -108,14 +114,17 @@ export class DatabaseIndexes {
       if (!this.#shared.indexes.has(index) || index.droppedMs === undefined) return;
       this.#follow(index).add(index, this.#shared.passedCursor);
       this.#shared.remove(index);
+      this.#alone?.delete(index);
     });
   }
 
   /** Stops following an index whose documents are given up. */
   remove(index: HeldIndex): void {
     this.#shared.remove(index);
-    this.#separate.get(index)?.remove(index);
-    this.#separate.delete(index);
+    for (const followers of [this.#separate, this.#alone]) {
+      followers?.get(index)?.remove(index);
+      followers?.delete(index);
+    }
   }
 
   /** Catches up without a query, and saves the indexes that are due. Never rejects. */
@@ -134,16 +143,48 @@ export class DatabaseIndexes {
     this.#isMaintaining = false;
   }
 
-  #requestPass(): Waiters {
-    if (this.#nextPass !== undefined) return this.#nextPass;
+  async #waitForPass(index: HeldIndex, checkWait: () => void): Promise<void> {
+    if (this.#alone === undefined) {
+      try {
+        return await this.#requestPass().wait(checkWait);
+      } catch (error) {
+        if (!isUndecided(error) || this.#shared.indexes.size === 1) throw error;
+      }
+    }
+    await this.#requestPass(index).wait(checkWait);
+  }
+
+  #requestPass(scope: HeldIndex | 'all' = 'all'): Waiters {
+    const known = this.#nextPasses.get(scope);
+    if (known !== undefined) return known;
     const waiters = new Waiters(this.#context.clock);
-    this.#nextPass = waiters;
+    this.#nextPasses.set(scope, waiters);
     const pass = this.#turns.run(async () => {
-      this.#nextPass = undefined;
-      await this.#shared.runPass(this.#context.checkOpen);
+      this.#nextPasses.delete(scope);
+      const alone = scope === 'all' ? undefined : this.#followAlone(scope);
+      await (alone?.runPass(this.#context.checkOpen) ?? this.#runSharedPass());
     });
     void waiters.settleWith(pass);
     return waiters;
+  }
+
+  async #runSharedPass(): Promise<void> {
+    try {
+      await this.#shared.runPass(this.#context.checkOpen);
+      this.#alone = undefined;
+    } catch (error) {
+      if (isUndecided(error)) this.#alone ??= new Map();
+      throw error;
+    }
+  }
+
+  /** Returns undefined unless the shared follower is stopped, and the index is complete. */
+  #followAlone(index: HeldIndex): IndexFollower | undefined {
+    if (this.#alone === undefined || !this.isReady(index)) return undefined;
+    const follower = this.#alone.get(index) ?? new IndexFollower(this.#context, this.#database);
+    if (follower.indexes.size === 0) follower.add(index, this.#shared.passedCursor);
+    this.#alone.set(index, follower);
+    return follower;
   }
 
   async #readStragglers(): Promise<void> {
@@ -231,4 +272,8 @@ export class DatabaseIndexes {
       else log.error('index-failed', { ...fields, stack: (error as Error).stack });
     }
   }
+}
+
+function isUndecided(error: unknown): boolean {
+  return error instanceof KvorumError && error.message.includes(UNDECIDED_TRANSACTION.message);
 }

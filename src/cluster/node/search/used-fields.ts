@@ -38,7 +38,8 @@ export function extendsDefinition(later: IndexDefinition, earlier: IndexDefiniti
 /** Leaves out all that is derived from other parts, such as the parsed paths. */
 function formatDefinition(definition: IndexDefinition, fieldCount: number): string {
   const fields = definition.fields.slice(0, fieldCount);
-  const parts = { ...definition, fields, fieldsByName: undefined, locations: undefined };
+  const derived = { fieldRanges: undefined, fieldsByName: undefined, locations: undefined };
+  const parts = { ...definition, ...derived, fields };
   return JSON.stringify(parts, (name, value) => {
     if (name === 'path') return undefined;
     return value instanceof Set || value instanceof Map ? [...value] : value;
