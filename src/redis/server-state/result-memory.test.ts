@@ -53,6 +53,19 @@ test('a large result waits for unsent replies, and is refused if they stay', asy
   deepEqual(memory.counters, { waits: 2, refusals: 1 });
 });
 
+test('no query is refused while the queries before it complete their results', async () => {
+  const { world, clock, memory, reserve } = setUp();
+  const queries = Array.from({ length: 4 }, async () => {
+    const result = reserve(40 * MIB);
+    await result.waitForRoom();
+    await sleep(clock, 15_000);
+    result.finish();
+    result.release();
+  });
+  await world.settle(Promise.all(queries));
+  deepEqual(memory.counters, { waits: 3, refusals: 0 });
+});
+
 test('a result that is larger than the budget grows if it is alone', () => {
   equal(setUp().reserve(2 * BUDGET_BYTES).hasRoom, true);
 });

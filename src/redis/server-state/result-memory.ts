@@ -25,7 +25,10 @@ const CURSORS_SHARE = 1 / 4;
 const LEAVING_SHARE_MIN = 1 / 8;
 /** A result of this size never waits, like a small pipeline. */
 const SMALL_RESULT_BYTES = 128 * 1024;
-/** A client that has stopped reading is disconnected after the same time. */
+/**
+ * A waiting query is refused when no large result has been completed for this long. A client that
+ * has stopped reading is disconnected after the same time.
+ */
 const WAIT_MS_MAX = 30_000;
 /** The interval at which waiting queries check whether connections have sent their output. */
 const POLL_MS = 20;
@@ -78,7 +81,7 @@ interface Account {
 
 interface Wait extends PromiseWithResolvers<void> {
   readonly expectedBytes: number;
-  readonly endMs: number;
+  readonly sinceMs: number;
 }
 
 export class ResultMemory {
@@ -93,6 +96,8 @@ export class ResultMemory {
   #resultBytes = 0;
   #commonBytes = 0;
   #cursorBytes = 0;
+  /** When a query with the turn last completed its result. */
+  #progressMs = Number.NEGATIVE_INFINITY;
   #refusedMs = Number.NEGATIVE_INFINITY;
   #pollTimer: Timer | undefined;
 
@@ -136,7 +141,10 @@ export class ResultMemory {
       },
       add: (bytes) => this.#add(account, bytes),
       waitForRoom: (expectedBytes = 0) => this.#waitForRoom(account, expectedBytes),
-      finish: () => this.#finish(account),
+      finish: () => {
+        if (this.#turn === account) this.#progressMs = this.#clock.monotonicMs();
+        this.#finish(account);
+      },
       release: () => {
         this.#add(account, -account.bytes);
         account.isReleased = true;
@@ -198,8 +206,8 @@ export class ResultMemory {
   async #waitForRoom(account: Account, expectedBytes: number): Promise<void> {
     if (this.#tryAdd(account, expectedBytes)) return;
     assert(!this.#waits.has(account), 'a query waits for one thing at a time');
-    const endMs = this.#clock.monotonicMs() + WAIT_MS_MAX;
-    const wait = { ...Promise.withResolvers<void>(), endMs, expectedBytes };
+    const sinceMs = this.#clock.monotonicMs();
+    const wait = { ...Promise.withResolvers<void>(), sinceMs, expectedBytes };
     this.#waits.set(account, wait);
     this.counters.waits += 1;
     this.#schedulePoll();
@@ -219,7 +227,7 @@ export class ResultMemory {
     const nowMs = this.#clock.monotonicMs();
     for (const [account, wait] of this.#waits) {
       if (this.#tryAdd(account, wait.expectedBytes)) wait.resolve();
-      else if (nowMs >= wait.endMs) {
+      else if (nowMs - Math.max(wait.sinceMs, this.#progressMs) >= WAIT_MS_MAX) {
         this.counters.refusals += 1;
         this.#refusedMs = nowMs;
         wait.reject(NO_MEMORY);
