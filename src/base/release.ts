@@ -71,6 +71,9 @@ export const PREFIX_INDEX_RELEASE = 7;
 /** The first release with aliases, GEO fields and separated fields (search/definition.ts). */
 export const SCHEMA_RELEASE = 7;
 
+/** The first release that passes on the commands of cursors (search/cursor-requests.ts). */
+export const CURSOR_RELEASE = 7;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

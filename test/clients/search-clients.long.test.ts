@@ -76,6 +76,20 @@ async function exerciseNodeRedis(ports: readonly number[], protocol: 2 | 3): Pro
     });
     deepEqual(nearest, [['bike:2', { far: '1' }]]);
     deepEqual((await reader.ft.searchNoContent('bikes', '@price<500')).documents, ['bike:2']);
+    const facets = await reader.ft.aggregate('bikes', 'bike', {
+      STEPS: [
+        { type: 'GROUPBY', properties: '@tags', REDUCE: { type: 'AVG', property: '@price' } },
+        { type: 'SORTBY', BY: { BY: '@tags', DIRECTION: 'DESC' }, MAX: 1 },
+      ],
+    });
+    deepEqual({ ...facets.results[0] }, { tags: 'road', __generated_aliasavgprice: '900' });
+    deepEqual([...(await reader.ft.tagVals('bikes', 'tags'))], ['e-bike', 'road']);
+    const first = await writer.ft.aggregateWithCursor('bikes', '*', { LOAD: '@name', COUNT: 1 });
+    const rest = await reader.ft.cursorRead('bikes', first.cursor, { COUNT: 5 });
+    deepEqual(
+      [first.results[0]?.name, rest.results[0]?.name, rest.cursor],
+      ['Racing bike', 'City bikes', 0],
+    );
     equal(Number((await reader.ft.info('bikes')).num_docs), 2);
     await writer.ft.dropIndex('bikes', { DD: true });
     equal(await reader.exists(['bike:1', 'bike:2']), 0);

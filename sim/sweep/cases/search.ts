@@ -5,12 +5,16 @@ import { constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
 const INDEX = 'FT.CREATE @index PREFIX 1 @doc SCHEMA text TEXT';
 /** The last command builds the index, which is no cost of a query. */
 const DOCUMENTS = `each HSET @doc# text %#; ${INDEX}; FT.INFO @index`;
+const TAGGED = DOCUMENTS.replace('text %#', 'tag %#').replace('text TEXT', 'tag TAG');
 
 export const SEARCH_CASES: readonly SweepCase[] = [
   ...constant(
     'stored keys',
     `${DOCUMENTS} | FT.SEARCH @index %1 => @doc1`,
     `${DOCUMENTS} | FT.INFO @index => $n`,
+    `${DOCUMENTS} | FT.AGGREGATE @index %1 LOAD 1 __key => @doc1`,
+    `${DOCUMENTS} | FT.CURSOR READ @index 1 => Cursor…`,
+    `${DOCUMENTS} | FT.CURSOR DEL @index 1 => Cursor…`,
     `${DOCUMENTS} | FT._LIST => @index`,
     `${DOCUMENTS} | KV.INDEXES => @index`,
     `${DOCUMENTS} | FT.ALIASADD @alias @index => OK`,
@@ -22,6 +26,9 @@ export const SEARCH_CASES: readonly SweepCase[] = [
   ...linear(
     'stored keys',
     `${DOCUMENTS} | FT.SEARCH @index * LIMIT 0 $n => $n`,
+    `${TAGGED} | FT.AGGREGATE @index * GROUPBY 0 REDUCE COUNT_DISTINCT 1 tag => $n`,
+    `${DOCUMENTS} | FT.AGGREGATE @index * LOAD * WITHCURSOR COUNT $n => $n`,
+    `${TAGGED} | FT.TAGVALS @index tag => %1`,
     `${DOCUMENTS} | FT.DROPINDEX @index DD => OK`,
     `${DOCUMENTS} | FT.DROP @index => OK`,
     `each HSET @doc# text %# | ${INDEX}; FT.INFO @index => $n`,
@@ -33,6 +40,7 @@ export const SEARCH_CASES: readonly SweepCase[] = [
       'FT.CREATE @index PREFIX 1 @doc SCHEMA {%# TAG} => OK',
       `${INDEX} | FT.ALTER @index SCHEMA ADD {%# TAG} => OK`,
       `HSET @doc text word; ${INDEX} | FT.SEARCH @index word RETURN $n {%#} => @doc`,
+      `HSET @doc text word; ${INDEX} | FT.AGGREGATE @index word LOAD $n {%#} => 1`,
     ),
   ),
 ];

@@ -159,13 +159,8 @@ export class ResultPage {
   /** Returns the hit for the current document, if that matches. Its score remains the same. */
   *#confirm(indexed: Hit, reader: SourceReader): Steps<Hit | undefined> {
     if (computeDigest(this.#definition, reader.source) === indexed.digest) return indexed;
-    const analysis = yield* analyze(this.#definition, reader);
-    if ('reason' in analysis) return undefined;
-    const store = new DocumentStore(this.#definition);
-    yield* store.add(indexed.key, analysis, Number.POSITIVE_INFINITY);
-    const hits: Hit[] = [];
-    yield* findHits(store, this.request, { nowMs: 0, collect: (hit) => hits.push(hit) });
-    return hits[0] && { ...hits[0], score: indexed.score };
+    const hit = yield* retestDocument(this.#definition, this.request, { key: indexed.key, reader });
+    return hit && { ...hit, score: indexed.score };
   }
 
   #addRow(row: Row): void {
@@ -176,4 +171,19 @@ export class ResultPage {
     this.#memory?.add(bytes);
     this.#rows.push(row);
   }
+}
+
+/** Tests a document that has changed since it was indexed, in an index of its own. */
+export function* retestDocument(
+  definition: IndexDefinition,
+  request: SearchRequest,
+  { key, reader }: { readonly key: string; readonly reader: SourceReader },
+): Steps<Hit | undefined> {
+  const analysis = yield* analyze(definition, reader);
+  if ('reason' in analysis) return undefined;
+  const store = new DocumentStore(definition);
+  yield* store.add(key, analysis, Number.POSITIVE_INFINITY);
+  const hits: Hit[] = [];
+  yield* findHits(store, request, { nowMs: 0, collect: (hit) => hits.push(hit) });
+  return hits[0];
 }

@@ -11,7 +11,7 @@ import type { Column, SearchRequest } from './search-request.ts';
 import type { SourceReader } from './source.ts';
 
 /** From this dialect on, a JSON value is the array of all matches of its path. */
-const MULTI_VALUE_DIALECT = 3;
+export const MULTI_VALUE_DIALECT = 3;
 const DISTANCE_DIGITS = 12;
 
 /** A name as a byte string, and its value. */

@@ -3,18 +3,22 @@
 //   FT.CREATE   definition.ts, schema-field.ts
 //   a write     source.ts ─► analysis.ts ─► document-store.ts ─► saved-index.ts
 //   FT.SEARCH   search-request.ts, query-parser.ts ─► clause-binder.ts ─► selection/ ─► hits.ts
-//               ─► result-page.ts
+//               ─► result-page.ts, or aggregate/ for FT.AGGREGATE
 //
 // All long work runs in steps, between which the caller may pause. Writes and loads run one at a
 // time, and to their end. Queries and saves may run between their steps, and each sees a snapshot.
 // A caller that gives up a query or a save must call its `return()`, which closes the snapshot.
 
 import type { Steps } from '../datatypes/steps.ts';
+import { Aggregation, type AggregationOptions } from './aggregate/aggregation.ts';
+import type { Plan } from './aggregate/plan.ts';
+import { listTagValues, type TagOptions, type TagValues } from './aggregate/tag-values.ts';
 import { analyze } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
 import { DocumentStore } from './document-store.ts';
 import { ResultPage, type SearchOptions } from './result-page.ts';
 import { decodeChunk, encodeChunks } from './saved-index.ts';
+import type { Field } from './schema-field.ts';
 import type { SearchRequest } from './search-request.ts';
 import { type Source, SourceReader } from './source.ts';
 import { WorkMeter } from './work-meter.ts';
@@ -123,6 +127,14 @@ export class SearchIndex {
     // Documents that earlier snapshots have kept would otherwise count in the scores.
     yield* this.#store.reclaim();
     return yield* ResultPage.search(this.#store, request, options);
+  }
+
+  aggregate(plan: Plan, options: AggregationOptions): Aggregation {
+    return new Aggregation(this.#store, plan, options);
+  }
+
+  listTags(field: Field, options: TagOptions): Steps<TagValues> {
+    return listTagValues(this.#store, field, options);
   }
 
   save(): Generator<Buffer, void, void> {

@@ -17,15 +17,20 @@ export const COSTS = {
 const STEP_UNITS = 200_000;
 /** The test of one document cannot pause. */
 const STEP_UNITS_MAX = 50_000_000;
+const TOO_COSTLY = 'ERR the query is too costly for a large document. Use fewer words or patterns.';
 
 export class WorkMeter {
+  readonly #refusal: string;
   #units = 0;
+
+  constructor(refusal = TOO_COSTLY) {
+    this.#refusal = refusal;
+  }
 
   /** Call it before the work, which it refuses if that would hold up other clients. */
   charge(units: number): void {
     this.#units += units;
-    if (this.#units <= STEP_UNITS_MAX) return;
-    refuse('ERR the query is too costly for a large document. Use fewer words or patterns.');
+    if (this.#units > STEP_UNITS_MAX) refuse(this.#refusal);
   }
 
   /** Whether the caller must pause. If so, the next step begins. */

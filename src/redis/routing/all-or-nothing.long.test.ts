@@ -125,7 +125,8 @@ test('every command runs in its place in a transaction, or nothing runs', async 
   deepEqual([...rejected].sort(), REJECTED);
   deepEqual([...aborted].sort(), [
     ...['cluster|countkeysinslot', 'cluster|getkeysinslot', 'copy', 'debug', 'eval'],
-    ...['ft.info', 'ft.search', 'move', 'select'],
+    ...['ft.aggregate', 'ft.cursor|del', 'ft.cursor|read', 'ft.info', 'ft.search', 'ft.tagvals'],
+    ...['move', 'select'],
   ]);
 });
 

@@ -23,6 +23,7 @@ import type { RespLimits } from '../sessions/limits.ts';
 import type { Session } from '../sessions/session.ts';
 import type { AdmissionQueue } from './admission-queue.ts';
 import type { DatabaseGate } from './database-gate.ts';
+import type { OpenCursors } from './open-cursors.ts';
 import type { ResultMemory } from './result-memory.ts';
 
 /** How to handle commands on keys for which this node is not a primary; see run-command.ts. */
@@ -64,6 +65,7 @@ export interface RespServerInfo extends Environment {
   /** The budget for the queued commands and watched keys of all connections. */
   readonly transactionMemory: SharedBudget;
   readonly resultMemory: ResultMemory;
+  readonly cursors: OpenCursors;
   readonly oversizedMessages: OversizedMessages;
   readonly permissions: PermissionCodec;
   readonly ownSlots: OwnSlots;

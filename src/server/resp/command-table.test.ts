@@ -15,7 +15,13 @@ import { COMMANDS, findCommand } from './command-table.ts';
 const NEEDS = requires('redis7');
 
 /** Commands that Redis 7.0.15 does not have yet. */
-const NEWER = ['client|setinfo', 'client|no-touch', 'client|maint_notifications', 'client|capa'];
+const NEWER = [
+  'client|setinfo',
+  'client|no-touch',
+  'client|maint_notifications',
+  'client|capa',
+  'ft.cursor|help',
+];
 
 /** Commands that got an optional argument, or were allowed in scripts, after Redis 7.0. */
 const EXTENDED = ['zrank', 'zrevrank', 'wait'];

@@ -25,6 +25,7 @@ import { runnerOf } from '../../redis/routing/script-server-commands.ts';
 import { AdmissionQueue } from '../../redis/server-state/admission-queue.ts';
 import { hasForbiddenSubscription } from '../../redis/server-state/client-rights.ts';
 import { DatabaseGate } from '../../redis/server-state/database-gate.ts';
+import { OpenCursors } from '../../redis/server-state/open-cursors.ts';
 import { ResultMemory } from '../../redis/server-state/result-memory.ts';
 import {
   findChannels,
@@ -52,6 +53,7 @@ import type { Notices, Session } from '../../redis/sessions/session.ts';
 import { SpoolSpace } from '../read-ahead/spool-space.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
 import { handleClientCalls } from './commands/client-requests.ts';
+import { handleCursorCalls } from './commands/search/cursor-requests.ts';
 import { indexSentinelCommands } from './commands/sentinel-port.ts';
 import { closeGracefully } from './connection/close-gracefully.ts';
 import { Connection, type ConnectionDependencies, type Drops } from './connection/connection.ts';
@@ -178,6 +180,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
   readonly resultMemory: ResultMemory;
+  readonly cursors = new OpenCursors(this);
   readonly oversizedMessages: OversizedMessages;
   readonly scripts: Scripts;
   readonly drops: Drops = {
@@ -245,6 +248,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     handleChannelCalls(servers, this.channels);
     handleScriptCalls(servers, this.scripts);
     handleClientCalls(servers, this);
+    handleCursorCalls(options.store, this);
     options.store.transactions.setRunner(runnerOf(this, options.store));
     this.#notices = new SlotNotices(options.store);
     this.sentinel = new Sentinel(
@@ -445,6 +449,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     deadline.cancel();
     await this.publisher.close();
     this.scripts.close();
+    this.cursors.close();
   }
 
   /**

@@ -6,6 +6,8 @@ import struct
 import sys
 
 import redis
+from redis.commands.search import reducers
+from redis.commands.search.aggregation import AggregateRequest, Desc
 from redis.commands.search.field import NumericField, TagField, TextField, VectorField
 from redis.commands.search.query import NumericFilter, Query
 
@@ -51,6 +53,16 @@ check("score", index.search(Query("red").with_scores()).docs[0].score > 0, True)
 nearest = Query("*=>[KNN 1 @at $v AS far]").return_fields("far", "name").sort_by("far").dialect(2)
 [found] = index.search(nearest, query_params={"v": struct.pack("<2f", 3, 3)}).docs
 check("nearest", (found.id, found.far, found.name), ("py:2", "1", "Blue shoe"))
+facets = AggregateRequest("shoe").group_by("@tags", reducers.sum("@price").alias("sum"))
+rows = index.aggregate(facets.sort_by(Desc("@sum"))).rows
+check("facets", rows, [[b"tags", b"new", b"sum", b"55"], [b"tags", b"sale", b"sum", b"30"]])
+check("tagvals", sorted(index.tagvals("tags")), [b"new", b"sale"])
+batch = writer.ft("py").aggregate(AggregateRequest("*").load("@name").cursor(count=1))
+rows = list(batch.rows)
+while batch.cursor.cid != 0:
+    batch = index.aggregate(batch.cursor)
+    rows += batch.rows
+check("cursor", rows, [[b"name", b"Red shoes"], [b"name", b"Blue shoe"]])
 check("info", int(index.info()["num_docs"]), 2)
 writer.ft("py").dropindex(delete_documents=True)
 check("dropped", reader.exists("py:1", "py:2"), 0)

@@ -20,6 +20,7 @@ import { Diagnostics } from '../../../src/redis/diagnostics/diagnostics.ts';
 import { runnerOf } from '../../../src/redis/routing/script-server-commands.ts';
 import { AdmissionQueue } from '../../../src/redis/server-state/admission-queue.ts';
 import { DatabaseGate } from '../../../src/redis/server-state/database-gate.ts';
+import { OpenCursors } from '../../../src/redis/server-state/open-cursors.ts';
 import { ResultMemory } from '../../../src/redis/server-state/result-memory.ts';
 import type { RespServerInfo } from '../../../src/redis/server-state/server-state.ts';
 import { Machine } from '../../../src/redis/services/machine/machine.ts';
@@ -72,6 +73,8 @@ export function testServer(
     diagnostics: new Diagnostics(host.clock),
     scripts: new Scripts(nodeClock(), watchLog('n1')),
   };
+  const replyMemory = new SharedBudget(DEFAULT_RESP_LIMITS.repliesBytesMax);
+  const resultMemory = new ResultMemory(replyMemory, host.clock);
   const server: Omit<Writable<RespServerInfo>, 'machine'> = {
     ...parts,
     drops: { slowReaders: 0 },
@@ -99,10 +102,8 @@ export function testServer(
     permissions: new PermissionCodec(CATALOG),
     oversizedMessages: new OversizedMessages(store.servers),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
-    resultMemory: new ResultMemory(
-      new SharedBudget(DEFAULT_RESP_LIMITS.repliesBytesMax),
-      host.clock,
-    ),
+    resultMemory,
+    cursors: new OpenCursors({ ...host, resultMemory }),
     ownSlots: new OwnSlots(store),
     sentinel: new Sentinel({ store, clock: host.clock, channels, isReady: () => true }),
     isReady: () => true,

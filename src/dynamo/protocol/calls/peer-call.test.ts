@@ -51,6 +51,7 @@ import {
   LIST_CLIENTS,
   UNBLOCK_CLIENT,
 } from '../../../server/resp/commands/client-requests.ts';
+import { USE_CURSOR } from '../../../server/resp/commands/search/cursor-requests.ts';
 import { USER_FILES_CALL } from '../../../tools/daemon/user-files.ts';
 import { CALL_KINDS, type CallName, type PeerCall } from './peer-call.ts';
 
@@ -238,6 +239,14 @@ const SAMPLES = {
     [{ run: 0, number: 300, isComplete: true }, '00000000 ac02 01'],
   ),
   'relay-call': sample(RELAY, [{ target: 0, call: a }, '70 00000000 61'], [b, '01 62']),
+  'use-cursor': sample(
+    USE_CURSOR,
+    [{ action: 'read', id: 300, user: 'a', database: 1, count: 2 }, '78 00 ac02 0161 01 02'],
+    [
+      { error: undefined, total: 1, rows: [['a', ['b', null]]], cursorId: 300 },
+      '00 01 01 02 010161 02 02 010162 00 01ac02',
+    ],
+  ),
 } satisfies Record<CallName, unknown>;
 
 test('every call keeps its bytes on the wire', () => {

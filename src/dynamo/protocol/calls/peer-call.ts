@@ -54,6 +54,7 @@ export const CALL_KINDS = {
   'relay-call': 112,
   'deliver-batch': 113,
   'fetch-announcement': 114,
+  'use-cursor': 120,
 } as const;
 
 export type CallName = keyof typeof CALL_KINDS;

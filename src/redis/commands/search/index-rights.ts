@@ -16,6 +16,12 @@ const READ_COMMANDS: Readonly<Record<IndexDefinition['keyType'], string>> = {
   json: SINGLE_VALUE_TRAITS.json.readCommand.toLowerCase(),
 };
 
+/** The parts of a call on which its rights depend. */
+export interface IndexUser extends Pick<Call, 'args' | 'command' | 'keyspace'> {
+  readonly caller: Pick<Call['caller'], 'account'>;
+  readonly environment: { readonly node: Pick<Call['environment']['node'], 'keyspaces'> };
+}
+
 interface RunningQuery {
   /** Whether it has begun with a result of findReadableKeys(). */
   readonly isFiltered: boolean;
@@ -38,7 +44,7 @@ export class IndexDenial extends SearchError {
  * selector. Redis accepts any selector, even if it allows only APPEND. Here the selector must allow
  * this command or the reading of documents, so that an index reveals nothing new.
  */
-export function checkIndexRights(call: Call, definition: IndexDefinition): void {
+export function checkIndexRights(call: IndexUser, definition: IndexDefinition): void {
   const denied = findDeniedPrefix(call, definition);
   if (denied !== undefined) throw new IndexDenial(denied);
 }
@@ -51,7 +57,10 @@ export function mayUseIndex(call: Call, definition: IndexDefinition): boolean {
  * Returns which keys a query may find, or undefined if it may find all. Throws IndexDenial if the
  * caller may read no key of the index.
  */
-export function findReadableKeys(call: Call, definition: IndexDefinition): KeyFilter | undefined {
+export function findReadableKeys(
+  call: IndexUser,
+  definition: IndexDefinition,
+): KeyFilter | undefined {
   const denied = findDeniedPrefix(call, definition);
   if (denied === undefined) return undefined;
   const { rights } = call.caller.account;
@@ -65,7 +74,11 @@ export function findReadableKeys(call: Call, definition: IndexDefinition): KeyFi
 }
 
 /** Throws IndexDenial if a running query has lost a right that its result relies on. */
-export function recheckQuery(call: Call, definition: IndexDefinition, query: RunningQuery): void {
+export function recheckQuery(
+  call: IndexUser,
+  definition: IndexDefinition,
+  query: RunningQuery,
+): void {
   const mayRead = query.isFiltered ? findReadableKeys(call, definition) : undefined;
   if (!query.isFiltered || (mayRead !== undefined && !query.keys.every(mayRead))) {
     checkIndexRights(call, definition);
@@ -83,7 +96,7 @@ export function mayDescribeIndex(
   return isAllowed && findUnreadablePrefix(rights, use, index) === undefined;
 }
 
-function findDeniedPrefix(call: Call, definition: IndexDefinition): string | undefined {
+function findDeniedPrefix(call: IndexUser, definition: IndexDefinition): string | undefined {
   const { mayAll, rights } = call.caller.account;
   return mayAll ? undefined : findUnreadablePrefix(rights, describeUse(call), definition);
 }
@@ -101,12 +114,12 @@ function findUnreadablePrefix(
 }
 
 /** Whether the caller may delete a document together with its index. */
-export function mayDeleteDocument(call: Call, key: string): boolean {
+export function mayDeleteDocument(call: IndexUser, key: string): boolean {
   const keys = [{ key: Buffer.from(key, 'latin1'), reads: false, writes: true }];
   return call.caller.account.rights.denial({ ...describeUse(call), keys }) === undefined;
 }
 
-function describeUse({ args, command, environment, keyspace }: Call) {
+function describeUse({ args, command, environment, keyspace }: IndexUser) {
   const keyspaces = [databaseAt(environment.node.keyspaces, keyspace)];
   return { command: command.name, firstArgument: args[1], keyspaces } satisfies CommandUse;
 }

@@ -48,7 +48,7 @@ const UNUSED_CURSOR_FIGURES = ['global_idle', 'global_total', 'index_capacity', 
 
 type Entry = readonly [string, Reply];
 
-interface Recipient {
+export interface Recipient {
   readonly protocol: 2 | 3;
   readonly isHttp: boolean;
 }
@@ -91,7 +91,11 @@ export function* searchReply(page: ResultPage, { protocol, isHttp }: Recipient):
   const results: Reply = isEncoded
     ? { kind: 'encoded', resp2: [Buffer.from(`*${encodedCount}\r\n`), ...parts], resp3: [] }
     : items;
-  if (protocol === 2) return results;
+  return protocol === 2 ? results : wrapResults(results, total);
+}
+
+/** Returns the reply of a query in RESP3. */
+export function wrapResults(results: Reply, total: number): Reply {
   return toMap([
     ['attributes', []],
     ['format', simple('STRING')],

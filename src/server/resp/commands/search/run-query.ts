@@ -10,6 +10,7 @@ import { findReadableKeys, recheckQuery } from '../../../../redis/commands/searc
 import { searchReply } from '../../../../redis/commands/search/search-replies.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
 import { FETCHED_KEYS_MAX, RunningQuery } from './running-query.ts';
+import { indexNameOf } from './search-call.ts';
 
 export function runQuery(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   return RunningQuery.answer(call, search, (query) => findResults(call, query));
@@ -20,7 +21,7 @@ async function findResults(call: ClientCall, query: RunningQuery): Promise<Reply
     findReadableKeys(call, definition);
     return parseSearchRequest(definition, call.args.slice(2));
   };
-  const opened = await query.open(prepare, listRequestFields);
+  const opened = await query.open(indexNameOf(call), prepare, listRequestFields);
   const { index, prepared: request } = opened;
   const mayRead = findReadableKeys(call, index.definition);
   const options = { nowMs: call.store.wallMs(), mayRead, memory: query };

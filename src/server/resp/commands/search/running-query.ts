@@ -4,6 +4,7 @@
 
 import { KvorumError } from '../../../../base/errors.ts';
 import type { Timer } from '../../../../base/host/host.ts';
+import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
 import type {
   OpenedIndex,
   OpenOptions,
@@ -16,10 +17,8 @@ import { refuse, SearchError } from '../../../../parts/search/option-reader.ts';
 import type { MemoryMeter } from '../../../../parts/search/result-page.ts';
 import type { SearchIndex } from '../../../../parts/search/search-index.ts';
 import type { Source } from '../../../../parts/search/source.ts';
-import type { Reply } from '../../../../redis/commands/replies/reply.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
 import type { ResultReservation } from '../../../../redis/server-state/result-memory.ts';
-import { indexNameOf } from './search-call.ts';
 
 /** The documents that a query reads at once. */
 export const FETCHED_KEYS_MAX = 256;
@@ -39,6 +38,11 @@ const CLIENT_GONE = new KvorumError('CLOSED', 'the client has disconnected', 'Co
 /** Interrupts a read of documents, so that a waiting query holds none of them. */
 const OUT_OF_ROOM = new Error('the result must wait for memory');
 
+/** A client, or another node that reads a cursor for its client. */
+interface QueryCaller extends Pick<ClientCall, 'args' | 'server' | 'resultHolder'> {
+  readonly session: { readonly isClosed: boolean };
+}
+
 interface TimedRequest {
   /** The value of TIMEOUT. As in Redis, 0 sets no limit. */
   readonly timeoutMs: number | undefined;
@@ -53,7 +57,7 @@ type DocumentSource = Pick<OpenedIndex<unknown>, 'index' | 'readDocuments'>;
 const meanDocumentBytes = new WeakMap<SearchIndex, number>();
 
 export class RunningQuery implements MemoryMeter {
-  readonly #call: ClientCall;
+  readonly #call: QueryCaller;
   readonly #search: SearchIndexes;
   readonly #result: ResultReservation;
   readonly #arrivalMs: number;
@@ -62,7 +66,7 @@ export class RunningQuery implements MemoryMeter {
   #timer: Timer | undefined;
   #endMs = Number.POSITIVE_INFINITY;
 
-  private constructor(call: ClientCall, search: SearchIndexes) {
+  private constructor(call: QueryCaller, search: SearchIndexes) {
     this.#call = call;
     this.#search = search;
     this.#result = call.server.resultMemory.reserve(call.session);
@@ -73,11 +77,11 @@ export class RunningQuery implements MemoryMeter {
    * Resolves with the reply of `work`. At the timeout, it rejects at once, and `work` fails after
    * its current step or wait. The bytes that `work` has added count until the reply is written.
    */
-  static async answer(
-    call: ClientCall,
+  static async answer<Result>(
+    call: QueryCaller,
     search: SearchIndexes,
-    work: (query: RunningQuery) => Promise<Reply>,
-  ): Promise<Reply> {
+    work: (query: RunningQuery) => Promise<Result>,
+  ): Promise<Result> {
     const query = new RunningQuery(call, search);
     const result = query.#result;
     try {
@@ -95,13 +99,13 @@ export class RunningQuery implements MemoryMeter {
     }
   }
 
-  /** Opens the index that the command names. See SearchIndexes.open() for the parameters. */
+  /** Opens an index. See SearchIndexes.open() for the parameters. */
   async open<Request extends TimedRequest>(
+    name: IndexName,
     prepare: (definition: IndexDefinition) => Request,
     listFields?: OpenOptions<Request>['listFields'],
   ): Promise<OpenedIndex<Request>> {
     const { args, server } = this.#call;
-    const name = indexNameOf(this.#call);
     let isParsed = false;
     const parse = (definition: IndexDefinition) => {
       const request = prepare(definition);
@@ -146,7 +150,7 @@ export class RunningQuery implements MemoryMeter {
     if (bytes > 0 && this.#addedBytes > replyBytesMax) {
       refuse(
         `ERR the results take more than ${replyBytesMax} bytes. ` +
-          'Read them in pages with LIMIT, or choose fields with RETURN.',
+          'Read them in pages with LIMIT, or choose fields with RETURN or LOAD.',
       );
     }
   }

@@ -13,6 +13,7 @@ import { lineWithBytes, OK, type Reply } from '../../../../redis/commands/replie
 import { checkIndexRights, mayUseIndex } from '../../../../redis/commands/search/index-rights.ts';
 import type { RowTraits } from '../../../../redis/commands/traits.ts';
 import { type ClientCall, serverCommands } from '../../../../redis/server-state/client-call.ts';
+import { AGGREGATE_ROWS } from './aggregate-commands.ts';
 import { ALIAS_ROWS } from './alias-commands.ts';
 import { describeIndex } from './describe-index.ts';
 import { dropIndex } from './drop-index.ts';
@@ -120,7 +121,10 @@ const ROWS: readonly SearchRow[] = [
   ...ALIAS_ROWS,
 ];
 
-export const SEARCH_COMMANDS = serverCommands('search', ROWS.map(toServerRow));
+export const SEARCH_COMMANDS = serverCommands('search', [
+  ...ROWS.map(toServerRow),
+  ...AGGREGATE_ROWS,
+]);
 
 async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const name = indexNameOf(call);

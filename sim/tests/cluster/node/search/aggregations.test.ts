@@ -1,0 +1,140 @@
+// FT.AGGREGATE, FT.CURSOR and FT.TAGVALS on several nodes: what they see, who may use them, and how
+// cursors end.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { CURSORS_MAX } from '../../../../../src/redis/server-state/open-cursors.ts';
+import { ReplyError, type Value } from '../../../../cluster/redis-client.ts';
+import { beginSearch, CREATE } from '../../../../scenarios/test-search-scenario.ts';
+
+const FACETS = 'FT.AGGREGATE docs * GROUPBY 1 @color REDUCE SUM 1 @size AS sum';
+const CURSOR = 'FT.AGGREGATE docs * LOAD 1 @__key WITHCURSOR COUNT 1';
+const DENIED = 'NOPERM User does not have the required permissions to query the index';
+
+function show(reply: Value): unknown {
+  if (reply instanceof ReplyError) return reply.text;
+  return Array.isArray(reply) ? reply.map(show) : reply;
+}
+
+async function begin() {
+  const search = await beginSearch();
+  /** Uses a new connection, and returns the last reply. */
+  async function send(name: string, ...lines: string[]): Promise<unknown> {
+    const commands = lines.map((line) => line.split(' '));
+    return show(await search.scenario.sendAll(name, commands));
+  }
+  async function openCursor(...lines: string[]): Promise<number> {
+    const reply = await send('n1', ...lines);
+    ok(Array.isArray(reply) && reply[1] > 0, JSON.stringify(reply));
+    return reply[1];
+  }
+  async function setRules(rules: string): Promise<void> {
+    equal(await send('n1', `ACL SETUSER ann reset on nopass +@all ${rules}`), 'OK');
+  }
+  return { ...search, send, openCursor, setRules };
+}
+
+test('facets and tags through any node see every acknowledged write', async () => {
+  const { scenario, send } = await begin();
+  const blue = ['color', 'blue', 'sum', '2'];
+  deepEqual(await send('n2', FACETS), [2, blue, ['color', 'red', 'sum', '1']]);
+  await scenario.crash('n3');
+  await send('n1', 'HSET doc:3 color Green size 3 note ripe', 'DEL doc:1');
+  deepEqual(await send('n2', FACETS), [2, ['color', 'Green', 'sum', '3'], blue]);
+  deepEqual(await send('n2', 'FT.TAGVALS docs color'), ['blue', 'green']);
+  const notes = 'FT.AGGREGATE docs * LOAD 1 note';
+  deepEqual(await send('n2', 'HSET doc:2 note raw', notes), [2, ['note', 'raw'], ['note', 'ripe']]);
+  deepEqual(await send('n2', 'MULTI', 'DEL doc:3', FACETS, 'EXEC'), [1, [1, blue]]);
+  equal(await send('n2', 'FT.AGGREGATE other *'), 'other: no such index');
+});
+
+test('a cursor is read through any node, and reads its documents as it goes', async () => {
+  const { fill, send } = await begin();
+  await fill(1_200);
+  const first = await send('n1', 'FT.AGGREGATE docs @color:{green} LOAD * WITHCURSOR COUNT 10');
+  const [[total, ...rows], id] = first as [[number, ...string[][]], number];
+  deepEqual([total, rows.length], [1_200, 10]);
+  await send('n1', 'DEL doc:green:1198', 'HSET doc:green:1199 size 7', 'HSET doc:new color green');
+  const counts: number[] = [];
+  for (const [name, options] of [
+    ['n2', ''],
+    ['n3', ' COUNT 500'],
+    ['n1', ''],
+    ['n2', ''],
+  ] as const) {
+    const reply = await send(name, `FT.CURSOR READ docs ${id}${options}`);
+    const [[, ...batch], next] = reply as [[number, ...string[][]], number];
+    equal(next, counts.push(batch.length) < 4 ? id : 0);
+    rows.push(...batch);
+  }
+  deepEqual(counts, [10, 500, 500, 179]);
+  const sizes = rows.map((row) => Number(row[row.indexOf('size') + 1]));
+  deepEqual(sizes, [...Array(1_198).keys(), 7]);
+  equal(await send('n3', `FT.CURSOR READ docs ${id}`), `Cursor not found, id: ${id}`);
+});
+
+test('a cursor ends with DEL, MAXIDLE, its index or its node', async () => {
+  const { scenario, world, send, openCursor } = await begin();
+  const deleted = await openCursor(CURSOR);
+  equal(await send('n2', `FT.CURSOR DEL docs ${deleted}`), 'OK');
+  equal(await send('n1', `FT.CURSOR DEL docs ${deleted}`), 'Cursor does not exist');
+  equal(await send('n1', 'FT.CURSOR READ docs 0'), 'Cursor not found, id: 0');
+  equal(await send('n1', 'FT.CURSOR READ docs x'), 'Bad cursor ID');
+
+  const idle = await openCursor(`${CURSOR} MAXIDLE 2000`);
+  await world.runFor(1_500);
+  deepEqual(await send('n2', `FT.CURSOR READ docs ${idle}`), [[1, ['__key', 'doc:2']], idle]);
+  await world.runFor(2_100);
+  match(String(await send('n2', `FT.CURSOR READ docs ${idle}`)), /^Cursor not found/);
+
+  const dropped = await openCursor(CURSOR);
+  await send('n1', 'FT.DROPINDEX docs');
+  match(String(await send('n2', `FT.CURSOR READ docs ${dropped}`)), /index was dropped/);
+
+  const lost = await openCursor(CREATE.join(' '), CURSOR);
+  await scenario.crash('n1');
+  match(String(await send('n2', `FT.CURSOR READ docs ${lost}`)), /Repeat FT.AGGREGATE/);
+  await scenario.start('n1');
+  match(String(await send('n2', `FT.CURSOR READ docs ${lost}`)), /^Cursor not found/);
+});
+
+test('the cursors of a node are limited, and idle cursors make room', async () => {
+  const { world, send, openCursor } = await begin();
+  await openCursor(...Array<string>(CURSORS_MAX).fill(`${CURSOR} MAXIDLE 5000`));
+  match(String(await send('n1', CURSOR)), /1024 open cursors.*FT.CURSOR DEL/);
+  await world.runFor(5_000);
+  await openCursor(CURSOR);
+});
+
+test('a user sees nothing of the keys that it may not read', async () => {
+  const { send, setRules } = await begin();
+  const uses = [FACETS, 'FT.AGGREGATE docs * GROUPBY 1 @unknown', 'FT.TAGVALS docs unknown'];
+  await setRules('~cart:*');
+  for (const line of uses) equal(await send('n2', 'AUTH ann any', line), DENIED, line);
+  await setRules('~doc:2');
+  deepEqual(await send('n2', 'AUTH ann any', FACETS), [1, ['color', 'blue', 'sum', '2']]);
+  deepEqual(await send('n2', 'AUTH ann any', 'FT.TAGVALS docs color'), ['blue']);
+});
+
+test('a cursor belongs to its user and its database, and follows the rights', async () => {
+  const { send, openCursor, setRules } = await begin();
+  const groups = `${FACETS} WITHCURSOR COUNT 1`;
+  for (const name of ['n1', 'n2']) {
+    for (const [before, after, isAllowed] of [
+      ['~doc:*', '~doc:* ~cart:*', true],
+      ['~doc:*', '~doc:2', false],
+      ['~doc:?', '~doc:1 ~doc:2', true],
+      ['~doc:?', '~doc:2', false],
+    ] as const) {
+      await setRules(before);
+      const id = await openCursor('AUTH ann any', groups);
+      const read = `FT.CURSOR READ docs ${id}`;
+      match(String(await send(name, read)), /^Cursor not found/);
+      equal(await send(name, `FT.CURSOR DEL docs ${id}`), 'Cursor does not exist');
+      match(String(await send(name, 'AUTH ann any', 'SELECT 1', read)), /^Cursor not found/);
+      await setRules(after);
+      const expected = isAllowed ? [[1, ['color', 'red', 'sum', '1']], id] : DENIED;
+      deepEqual(await send(name, 'AUTH ann any', read), expected, `${before}, then ${after}`);
+    }
+  }
+});
