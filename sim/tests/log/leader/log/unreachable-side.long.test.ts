@@ -116,8 +116,10 @@ test('a command fails for a slot that is being rebuilt, and not for other slots'
   cluster.crash('n3');
   await world.runUntil(() => !cluster.wouldSendTo('n1', 'n3'));
   const { directory } = world.node('n2');
-  const tables = directory.names().filter((name) => name.startsWith('table-'));
-  directory.flipBit(tables[0] as string, 30);
+  const table = directory.names().find((name) => name.startsWith('table-')) as string;
+  // So small a table begins with its prefix index, whose damage costs no key.
+  const inDataBlock = Math.floor((directory.bytesOf(table) as Buffer).length / 3);
+  directory.flipBit(table, inDataBlock);
   await world.runUntil(() => node('n2').metrics().damagedSlotsDropped > 0, 60_000);
   const keys = [KEYS[0], 'a', 'b', KEYS[1], 'c'] as string[];
   const alone: string[] = [];
