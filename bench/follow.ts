@@ -114,7 +114,7 @@ async function writeSteadily(
   seconds: number,
 ): Promise<void> {
   const startMs = performance.now();
-  for (let sent = 0; sent < STEADY.writesPerSecond * seconds; ) {
+  for (let sent = 0; sent < STEADY.writesPerSecond * seconds;) {
     await sleep(STEADY.tickMs);
     const due = Math.round(((performance.now() - startMs) * STEADY.writesPerSecond) / 1_000);
     await send([connection], (index) => workload(sent + index), due - sent);

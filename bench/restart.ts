@@ -200,7 +200,7 @@ async function untilSettled(node: RunningNode): Promise<void> {
       sample('kvorum_engine_sealed_memtables') + sample('kvorum_engine_compactions_running') > 0
     );
   };
-  for (let quiet = 0; quiet < 5; ) {
+  for (let quiet = 0; quiet < 5;) {
     quiet = (await isBusy()) ? 0 : quiet + 1;
     await new Promise((resolve) => setTimeout(resolve, 200));
   }

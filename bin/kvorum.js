@@ -31,22 +31,12 @@ if (existsSync(SOURCE)) {
   const { runProgram } = await import('../scripts/program.js');
   await runProgram(SOURCE, process.argv.slice(2));
 } else if (isAbleNode()) {
-  suppressSqliteWarning();
   process.env.NODE_COMPILE_CACHE ??= COMPILE_CACHE;
   nodeModule.enableCompileCache(process.env.NODE_COMPILE_CACHE);
   await import('../dist/program/kvorum.js');
 } else {
   const what = `kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}`;
   process.stderr.write(`error: ${what}
-  fix:  install a newer Node.js, or run one with npx:  npx -p node@26 kvorum …
-        (programs that import 'kvorum/client' run on Node.js 20 too)\n`);
+  fix:  install a newer Node.js, or run one with npx:  npx -p node@26 kvorum …\n`);
   process.exitCode = 1;
-}
-
-/** Hides the warning of Node.js 22 that SQLite is experimental. */
-function suppressSqliteWarning() {
-  const { emitWarning } = process;
-  process.emitWarning = (warning, ...rest) => {
-    if (!String(warning).startsWith('SQLite is an experimental')) emitWarning(warning, ...rest);
-  };
 }

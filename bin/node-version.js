@@ -1,7 +1,7 @@
-// Decides which Node.js versions can run Kvorum. Kvorum needs SQLite, which locks data directories,
-// and type stripping for TypeScript merge functions. Both must be available without a flag.
+// Decides which Node.js versions can run Kvorum. The oldest is that of @types/node, so the compiler
+// finds every use of a later API.
 
-export const NODE_MIN = '22.18';
+export const NODE_MIN = '26.6';
 
 /** These commands lock a directory or run a node. The others also work under Bun. */
 const NODE_COMMANDS = ['start', 'dev', 'init', 'doctor', 'backup'];

@@ -20,7 +20,7 @@ jobs:
     timeout-minutes: 240
     container:
       # .ci/install needs root and the packages of Debian 12, which include Redis 7.
-      image: node:22-bookworm
+      image: node:26-bookworm
       # The tests create network namespaces, mount small disks, leave orphaned processes for init
       # to reap, and open many connections.
       options: --privileged --init --ulimit nofile=65536:65536

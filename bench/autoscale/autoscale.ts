@@ -201,7 +201,7 @@ class Experiment {
     isGoal: (nodes: number) => boolean,
     endSeconds: number,
   ): Promise<void> {
-    for (let steady = 0; steady < PHASE_SECONDS.steady && this.#seconds < endSeconds; ) {
+    for (let steady = 0; steady < PHASE_SECONDS.steady && this.#seconds < endSeconds;) {
       const { isMoving, nodes, wanted } = this.#state;
       const hasMoved = this.intervals.some((each) => each.phase === changing && each.isMoving);
       const isAtGoal = hasMoved && !isMoving && nodes === wanted && isGoal(nodes);

@@ -56,7 +56,7 @@ export class RoutedLoad {
   async offer(perSecond: number, seconds: number): Promise<LoadFigures> {
     const figures = new LoadFigures();
     const startMs = performance.now();
-    for (let passedMs = 0; passedMs < 1_000 * seconds; ) {
+    for (let passedMs = 0; passedMs < 1_000 * seconds;) {
       await sleep(TICK_MS);
       passedMs = Math.min(1_000 * seconds, performance.now() - startMs);
       const connections = [...this.#connections.values()].flat();

@@ -173,7 +173,7 @@ class Trial {
     this.#dropPages('*.kv*');
     const scanned = await measure(async () => {
       let entries = 0;
-      for (let range: ScanRange | undefined = READ_SLOTS; range !== undefined; ) {
+      for (let range: ScanRange | undefined = READ_SLOTS; range !== undefined;) {
         const portion = await engine.scan(range, { entriesMax: 1000, bytesMax: 1024 * 1024 });
         entries += portion.entries.length;
         range = portion.next;

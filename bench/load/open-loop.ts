@@ -34,7 +34,7 @@ export async function runOpenLoop(
   for (const connection of connections) connection.onProgress = () => connection.flush();
   const startMs = performance.now();
   const total = perSecond * seconds;
-  for (let issued = 0; issued < total && !options.signal?.aborted; ) {
+  for (let issued = 0; issued < total && !options.signal?.aborted;) {
     await sleep(tickMs);
     const due = Math.min(total, ((performance.now() - startMs) / 1_000) * perSecond);
     for (; issued < due; issued++) {

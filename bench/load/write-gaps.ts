@@ -16,7 +16,7 @@ export interface Gaps {
 export async function measureGaps(send: () => Promise<RespValue>, ms: number): Promise<Gaps> {
   const gaps = { errors: 0, longestMs: 0 };
   const endMs = performance.now() + ms;
-  for (let lastMs = performance.now(); lastMs < endMs; ) {
+  for (let lastMs = performance.now(); lastMs < endMs;) {
     const reply = await send();
     const nowMs = performance.now();
     if (reply instanceof ReplyError) {

@@ -132,7 +132,7 @@ function engineKey(key: Buffer): EngineKey {
 async function scan(engine: Engine): Promise<number> {
   let count = 0;
   const everything = { keyspace: KEYSPACE, fromSlot: 0 as Slot, toSlot: 16_383 as Slot };
-  for (let range: ScanRange | undefined = everything; range !== undefined; ) {
+  for (let range: ScanRange | undefined = everything; range !== undefined;) {
     const result = engine.scan(range, PAGE);
     const page = result instanceof Promise ? await result : result;
     count += page.entries.length;

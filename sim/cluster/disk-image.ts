@@ -122,7 +122,7 @@ function loggedObjectsIn({ logs }: LogStore): Map<string, StoredObject[]> {
   const logged = new Map<string, StoredObject[]>();
   for (const { id, state } of logs) {
     for (const { items } of state.entries) {
-      for (const reader = new ItemReader(id.keyspace, items); reader.next(); ) {
+      for (const reader = new ItemReader(id.keyspace, items); reader.next();) {
         const name = nameOf(id.keyspace, reader.key.view());
         const objects = logged.get(name) ?? [];
         logged.set(name, objects);

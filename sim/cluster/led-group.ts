@@ -62,7 +62,7 @@ export async function startLedGroup(
 export function requestsIn(frame: Buffer): Request[] {
   const r = new ByteReader(frame);
   const requests: Request[] = [];
-  for (readHeader(r); r.left > 0; ) {
+  for (readHeader(r); r.left > 0;) {
     const message = readMessage(r);
     if (message.kind === 'request') requests.push(message.request);
   }

@@ -142,6 +142,6 @@ export class CostScenario extends RedisScenario {
 function countMessages(frame: Buffer): number {
   const r = new ByteReader(frame);
   let count = 0;
-  for (readHeader(r); r.left > 0; ) count += Number(readMessage(r).kind !== 'gossip');
+  for (readHeader(r); r.left > 0;) count += Number(readMessage(r).kind !== 'gossip');
   return count;
 }

@@ -156,7 +156,7 @@ export class DiskScenario {
   async fillUp(count: number): Promise<void> {
     const isFull = (node: Node) => node.metrics().engine.state === 'disk-full';
     const endMs = this.world.nowMs + FILLING_MS_MAX;
-    for (let sinceMs = this.world.nowMs; this.world.nowMs < sinceMs + FULL_FOR_MS; ) {
+    for (let sinceMs = this.world.nowMs; this.world.nowMs < sinceMs + FULL_FOR_MS;) {
       await this.write();
       assert(this.world.nowMs < endMs, `${count} disks become full`);
       if (this.cluster.running().filter(isFull).length < count) sinceMs = this.world.nowMs;

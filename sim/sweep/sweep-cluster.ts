@@ -123,7 +123,7 @@ export class SweepCluster {
     let longestMs = 0;
     // The delay counts from when the command was due, because long work also delays its sending.
     let dueMs = world.nowMs;
-    for (let isOver = false; !isOver || world.nowMs > dueMs; ) {
+    for (let isOver = false; !isOver || world.nowMs > dueMs;) {
       const reply = await client.send('INCR', 'bystander');
       if (reply instanceof ReplyError) throw new Error(`another client received ${reply.text}`);
       longestMs = Math.max(longestMs, world.nowMs - dueMs);

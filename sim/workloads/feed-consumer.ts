@@ -67,7 +67,7 @@ export class FeedConsumer {
 
   /** Reads until a pass has ended that began after this call. */
   async catchUp(name: string): Promise<void> {
-    for (let passes = 0; passes < 2; ) if (await this.readPage(name)) passes += 1;
+    for (let passes = 0; passes < 2;) if (await this.readPage(name)) passes += 1;
   }
 
   async #receive(name: string, received: ChangeLine[]): Promise<void> {

@@ -1,6 +1,6 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CHUNK_BYTES, SimBytes } from './sim-bytes.ts';
 
 const nearBorder = fc
@@ -13,7 +13,7 @@ const operation = fc.record({
   pattern: fc.constantFrom('\0', 'abc', 'vwxyz'),
 });
 
-test('chunks and holes behave like one array of bytes', () => {
+test('chunks and holes behave like one array of bytes', async () => {
   const property = fc.property(fc.array(operation, { minLength: 8 }), (operations) => {
     const model = Buffer.alloc(5 * CHUNK_BYTES);
     let size = 0;
@@ -44,5 +44,5 @@ test('chunks and holes behave like one array of bytes', () => {
     ok(bytes.read(0, size).equals(model.subarray(0, size)));
     for (const { copy, expected } of copies) ok(copy.read(0, copy.length).equals(expected));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

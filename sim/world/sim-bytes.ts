@@ -23,7 +23,7 @@ export class SimBytes {
   read(offset: number, length: number): Buffer {
     // The copy may live long, so it must not keep a block of the buffer pool alive.
     const copy = Buffer.alloc(Math.max(0, Math.min(length, this.#length - offset)));
-    for (let done = 0; done < copy.length; ) {
+    for (let done = 0; done < copy.length;) {
       const chunk = this.#chunks[Math.floor((offset + done) / CHUNK_BYTES)] ?? EMPTY;
       const start = (offset + done) % CHUNK_BYTES;
       copy.set(chunk.subarray(start, start + copy.length - done), done);
@@ -33,7 +33,7 @@ export class SimBytes {
   }
 
   write(offset: number, bytes: Uint8Array): void {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const start = (offset + done) % CHUNK_BYTES;
       const part = bytes.subarray(done, done + CHUNK_BYTES - start);
       this.#writeInChunk(Math.floor((offset + done) / CHUNK_BYTES), start, part);

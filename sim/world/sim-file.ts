@@ -241,7 +241,7 @@ interface Range {
 
 /** Leaves each sector of the range as it is, or fills it with zeros or noise. */
 function garble(bytes: SimBytes, { from, to }: Range, random: SimRandom): void {
-  for (let at = from; at < to; ) {
+  for (let at = from; at < to;) {
     const end = Math.min(to, (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES);
     const fate = random.between(0, 2);
     if (fate === 1) bytes.write(at, Buffer.alloc(end - at));

@@ -1,6 +1,6 @@
 import { doesNotMatch, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   asciiLowerCase,
   escapeControlsInJson,
@@ -23,9 +23,9 @@ test('text stays readable, and everything else is escaped', () => {
   equal(escapeControlsInLines('a\tb\n\x1b'), 'a\tb\n\\x1b');
 });
 
-test('printable text has no control characters, and is reversible', () => {
+test('printable text has no control characters, and is reversible', async () => {
   const piece = fc.oneof(fc.uint8Array(), fc.constantFrom('\\', '\\x41', 'à', '\u009b', '\n'));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece), (pieces) => {
       const bytes = Buffer.concat(pieces.map((each) => Buffer.from(each)));
       const text = printable(bytes);

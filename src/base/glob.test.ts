@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   Glob,
   INNER_TOKENS_MAX,
@@ -76,23 +76,23 @@ describe('Glob', () => {
     });
   }
 
-  it('agrees with the textbook algorithm', () => {
+  it('agrees with the textbook algorithm', async () => {
     const pattern = fc.string({ unit: fc.constantFrom(...'ab*?[]^-\\'), maxLength: 10 });
     const key = fc.string({ unit: fc.constantFrom(...'ab-]^\\'), maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(pattern, key, (p, k) => isMatch(p, k) === reference(p, k)),
       { numRuns: 20_000 },
     );
   });
 
-  it('includes a prefix only if it matches every key with that prefix', () => {
+  it('includes a prefix only if it matches every key with that prefix', async () => {
     const includes = (p: string, prefix: string) =>
       new Glob(bytes(p)).includesPrefix(bytes(prefix));
     for (const p of ['*', 'a*', 'ab*', '?[a-c]**', '*b*']) assert.equal(includes(p, 'ab'), true, p);
     for (const p of ['ab', 'abc*', 'ab?*', '*b', 'a[b*']) assert.equal(includes(p, 'ab'), false, p);
     const pattern = fc.string({ unit: fc.constantFrom(...'ab*?[]^-\\'), maxLength: 6 });
     const text = fc.string({ unit: fc.constantFrom(...'ab*'), maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(pattern, text, text, (p, prefix, rest) => {
         return !includes(p, prefix) || reference(p, prefix + rest);
       }),
@@ -100,14 +100,14 @@ describe('Glob', () => {
     );
   });
 
-  it('overlaps a prefix if it matches any key with that prefix', () => {
+  it('overlaps a prefix if it matches any key with that prefix', async () => {
     const overlaps = (p: string, prefix: string) =>
       new Glob(bytes(p)).overlapsPrefix(bytes(prefix));
     for (const p of ['*x', 'a*', 'ab', 'abc', '?[a-c]?']) assert.equal(overlaps(p, 'ab'), true, p);
     for (const p of ['a', 'b*', 'ac*', '?[^b]*']) assert.equal(overlaps(p, 'ab'), false, p);
     const pattern = fc.string({ unit: fc.constantFrom(...'ab*?[]^-\\'), maxLength: 6 });
     const text = fc.string({ unit: fc.constantFrom(...'ab*'), maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(pattern, text, text, (p, prefix, rest) => {
         return overlaps(p, prefix) || !reference(p, prefix + rest);
       }),
@@ -115,12 +115,12 @@ describe('Glob', () => {
     );
   });
 
-  it('finds parts that are longer than a machine word, or span two words', () => {
+  it('finds parts that are longer than a machine word, or span two words', async () => {
     const token = fc.constantFrom('a', 'a', 'a', 'b', '?', '[ab]', '[^b]', '[\x1f-a]');
     const parts = fc.array(fc.array(token, { maxLength: 80, size: 'max' }), { maxLength: 4 });
     const filler = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 6 });
     const outcomes = new Set<boolean>();
-    fc.assert(
+    await fc.assert(
       fc.property(parts, filler, fc.nat(400), (generated, between, changedAt) => {
         const pattern = `*${generated.map((part) => part.join('')).join('*')}*`;
         const texts = generated.map((part) =>

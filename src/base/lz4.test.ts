@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { hasCode } from './errors.ts';
 import { compress, compressedBytesMax, decompress } from './lz4.ts';
 
@@ -14,8 +14,8 @@ const repetitive = fc
   .array(fc.tuple(fc.uint8Array({ minLength: 1, maxLength: 40 }), fc.integer({ min: 1, max: 60 })))
   .map((parts) => Buffer.concat(parts.flatMap(([part, times]) => Array(times).fill(part))));
 
-test('decompression restores the input, and no block exceeds compressedBytesMax', () => {
-  fc.assert(
+test('decompression restores the input, and no block exceeds compressedBytesMax', async () => {
+  await fc.assert(
     fc.property(fc.oneof(repetitive, fc.uint8Array({ maxLength: 3000 })), (bytes) => {
       const block = blockOf(bytes);
       ok(block.length <= compressedBytesMax(bytes.length));
@@ -63,8 +63,8 @@ test('a malformed block or a wrong length fails with BAD_BYTES', () => {
   }
 });
 
-test('random bytes are BAD_BYTES or have the requested length', () => {
-  fc.assert(
+test('random bytes are BAD_BYTES or have the requested length', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(2000), (bytes, length) => {
       try {
         equal(decompress(bytes, length).length, length);

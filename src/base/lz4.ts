@@ -52,7 +52,7 @@ export function compress(from: Uint8Array, to: Uint8Array): number {
   const matchesEnd = from.length - LITERALS_AT_END;
   let written = 0;
   let anchor = 0;
-  for (let at = 0, misses = 0; at < lastMatch; ) {
+  for (let at = 0, misses = 0; at < lastMatch;) {
     const word = source.getInt32(at, true);
     const hash = Math.imul(word, 0x9e3779b1) >>> (32 - HASH_BITS);
     const match = (positions[hash] as number) - 1;
@@ -96,7 +96,7 @@ export function decompress(
   const source = new DataView(block.buffer, block.byteOffset, block.length);
   const target = new DataView(to.buffer, to.byteOffset, length);
   let written = 0;
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     if (at >= block.length) throw bad('a token is missing', at);
     const token = block[at++] as number;
     let literals = token >>> 4;
@@ -221,7 +221,7 @@ function repeat(bytes: Uint8Array, at: number, distance: number, length: number)
     }
     return;
   }
-  for (let to = at, from = at - distance; to < at + length; ) {
+  for (let to = at, from = at - distance; to < at + length;) {
     bytes[to++] = bytes[from++] as number;
   }
 }

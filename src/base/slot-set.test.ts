@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SLOT_COUNT, type Slot } from './ids.ts';
 import { SlotSet, uniformSpans } from './slot-set.ts';
 
@@ -16,7 +16,7 @@ function sorted(slots: Iterable<Slot>): Slot[] {
   return [...slots].sort((a, b) => a - b);
 }
 
-test('sets of slots combine as sets of numbers do', () => {
+test('sets of slots combine as sets of numbers do', async () => {
   const check = fc.property(anySlots, anySlots, anySlot, fc.nat(30), (a, b, slot, count) => {
     const [one, other] = [SlotSet.of(a), SlotSet.of(b)];
     const [model, otherModel] = [new Set(a), new Set(b)];
@@ -39,17 +39,17 @@ test('sets of slots combine as sets of numbers do', () => {
       equal(set.spans().length, firsts.length);
     }
   });
-  fc.assert(check, { numRuns: 1_000 });
+  await fc.assert(check, { numRuns: 1_000 });
 });
 
-test('slot s is bit s % 8 of byte s / 8', () => {
+test('slot s is bit s % 8 of byte s / 8', async () => {
   const check = fc.property(anySlots, (slots) => {
     const bits = Buffer.alloc(SLOT_COUNT / 8);
     for (const slot of slots) (bits[slot >> 3] as number) |= 1 << (slot & 7);
     deepEqual(SlotSet.of(slots).toBits(), bits);
     deepEqual([...SlotSet.ofBits(bits)], sorted(new Set(slots)));
   });
-  fc.assert(check, { numRuns: 1_000 });
+  await fc.assert(check, { numRuns: 1_000 });
   equal(SlotSet.ofBits(Buffer.alloc(0)).size, 0);
 });
 
@@ -60,7 +60,7 @@ test('a span ends wherever one of the tables changes', () => {
   deepEqual(spans, ['0-4', '5-8', '9-16382', '16383-16383']);
 });
 
-test('uniform spans begin exactly where a value changes', () => {
+test('uniform spans begin exactly where a value changes', async () => {
   const check = fc.property(anySlots, fc.constantFrom(1, 256), (slots, value) => {
     const table = value === 1 ? new Uint8Array(SLOT_COUNT) : new Uint16Array(SLOT_COUNT);
     for (const slot of slots) table[slot] = value;
@@ -69,5 +69,5 @@ test('uniform spans begin exactly where a value changes', () => {
     const starts = uniformSpans(table).map(({ fromSlot }) => fromSlot);
     deepEqual(starts, candidates.filter(isChange));
   });
-  fc.assert(check);
+  await fc.assert(check);
 });

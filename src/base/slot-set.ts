@@ -86,7 +86,7 @@ export class SlotSet implements Iterable<Slot> {
   #countBordersUpTo(slot: Slot): number {
     const borders = this.#borders;
     let passed = 0;
-    for (let end = borders.length; passed < end; ) {
+    for (let end = borders.length; passed < end;) {
       const middle = (passed + end) >>> 1;
       if ((borders[middle] as number) <= slot) passed = middle + 1;
       else end = middle;
@@ -153,7 +153,7 @@ export class SlotSet implements Iterable<Slot> {
     const ours = this.#borders;
     const theirs = other.#borders;
     const borders: number[] = [];
-    for (let here = 0, there = 0; here < ours.length || there < theirs.length; ) {
+    for (let here = 0, there = 0; here < ours.length || there < theirs.length;) {
       const our = here < ours.length ? (ours[here] as number) : BEYOND;
       const their = there < theirs.length ? (theirs[there] as number) : BEYOND;
       if (our <= their) here++;

@@ -17,7 +17,7 @@ test('all tasks share one time slice per tick, and every task makes progress', a
       steps.push(task);
     }
   });
-  for (let before = 0; steps.length < 800; ) {
+  for (let before = 0; steps.length < 800;) {
     ok(steps.length - before <= SLICE_MS, `${steps.length - before} steps in one tick`);
     before = steps.length;
     await new Promise(setImmediate);

@@ -172,10 +172,10 @@ test('an image without dev tools is not reinstalled, and reports the required No
     const program = join(directory, 'bin/kvorum.js');
     equal((await node([program])).stdout, 'runs\n');
     await rm(join(directory, 'node_modules/.kvorum-setup'));
-    const old = `Object.defineProperty(process.versions, 'node', { value: '20.20.2' });`;
+    const old = `Object.defineProperty(process.versions, 'node', { value: '24.18.0' });`;
     const preload = `data:text/javascript,${encodeURIComponent(old)}`;
     const { code, stderr } = await node(['--import', preload, program]);
-    match(stderr, /needs Node.js 22.18 or newer[\s\S]*fix: /);
+    match(stderr, /needs Node.js 26.6 or newer[\s\S]*fix: /);
     equal(code, 1);
   }));
 

@@ -152,10 +152,11 @@ async function untilLocksAcceptLoads(): Promise<void> {
 
 for (const seed of seedsFrom(1, 1)) {
   test(`tables and commands give the same keys and reports, seed ${seed}`, async (t) => {
-    const lines = NAMES.flatMap((keyspace, at) => {
+    const parts = NAMES.map((keyspace, at) => {
       const hasLargeCollections = keyspace === 'default' || keyspace === 'locks';
       return generateLines({ seed: 100 * seed + at, keyspace, count: 80, hasLargeCollections });
     });
+    const lines = (await Promise.all(parts)).flat();
     await writeFile(path('random.jsonl'), lines);
     const client = await connect({ nodes: [first.url] });
     t.after(() => client.close());

@@ -86,10 +86,10 @@ test('the package, installed into an empty project', async (t) => {
   });
 
   await t.test('reports the required Node.js version', async () => {
-    const old = `Object.defineProperty(process.versions, 'node', { value: '20.20.2' });`;
+    const old = `Object.defineProperty(process.versions, 'node', { value: '24.18.0' });`;
     const preload = `data:text/javascript,${encodeURIComponent(old)}`;
     const { code, stderr } = await run(['--import', preload, cli, '--version']);
-    match(stderr, /needs Node.js 22.18 or newer[\s\S]*fix:/);
+    match(stderr, /needs Node.js 26.6 or newer[\s\S]*fix:/);
     equal(code, 1);
   });
 

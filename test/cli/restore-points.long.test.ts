@@ -45,7 +45,7 @@ function startBackups(t: TestContext, directory: string, { httpUrl }: RunningNod
   t.after(kill);
   /** Returns the first point that begins after this call. */
   const nextPoint = async (): Promise<BackupReport> => {
-    for (const nowMs = Date.now(); ; ) {
+    for (const nowMs = Date.now(); ;) {
       const { done, value } = await lines.next();
       ok(!done, 'the command has ended');
       const report: BackupReport = JSON.parse(value);

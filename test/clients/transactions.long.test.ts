@@ -109,7 +109,7 @@ async function testWatch(cluster: ShapedCluster): Promise<void> {
   let lost = 0;
   await Promise.all(
     watching.map(async (client) => {
-      for (let left = ROUNDS; left > 0; ) {
+      for (let left = ROUNDS; left > 0;) {
         await client.watch('{seen}sum');
         const before = Number(await client.get('{seen}sum'));
         const done = await client

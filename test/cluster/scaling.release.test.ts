@@ -55,7 +55,7 @@ test('a cluster adds a node under load, and removes it when idle', async (t) => 
   let isBusy = true;
   let written = 0;
   const load = (async () => {
-    for (let i = 0; isBusy; ) {
+    for (let i = 0; isBusy;) {
       const numbers = Array.from({ length: BATCH_SIZE }, (_, at) => i + at);
       const entries = numbers.map((each) => [`key ${each}`, `value ${each}`] as const);
       // Retries the write, because it may time out on a busy machine.

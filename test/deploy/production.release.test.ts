@@ -11,7 +11,7 @@ import { requires, toolPath } from '../support/tools.ts';
 
 const TOOLS = requires(
   'process namespaces',
-  'node22',
+  'oldestNode',
   'curl',
   'nft',
   'openssl',
@@ -30,7 +30,7 @@ test('from the package to production', TOOLS, async (t) => {
 async function followPage(t: TestContext, install: string): Promise<void> {
   const blocks = readBlocks('production.md').slice(1);
   const next = () => blocks.shift() ?? 'false';
-  const lab = await MachineLab.open(t, toolPath('node22'));
+  const lab = await MachineLab.open(t, toolPath('oldestNode'));
   const add = (address: string) => lab.add(address, [`${address}/16`]);
   const admin = await add('198.18.1.1');
   const stranger = await add('198.18.2.1');

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RespWriter } from '../../src/redis/commands/replies/resp-writer.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';
@@ -18,8 +18,8 @@ const decimal = fc.tuple(fc.nat(99_999_999), fc.integer({ min: -22, max: 22 }));
 const DOUBLES = [
   ...[19.99, 0.1 + 0.2, 1e17, 1e23, 5.21e-8, 2 ** 50 + 0.25, 2 ** 62 + 1_024, Infinity],
   ...range(2_098).map((index) => 2 ** (index - 1_074)),
-  ...sample(fc.double({ noNaN: true }), 1_000),
-  ...sample(decimal, 2_000).map(([digits, power]) => Number(`${digits}e${power}`)),
+  ...(await sample(fc.double({ noNaN: true }), 1_000)),
+  ...(await sample(decimal, 2_000)).map(([digits, power]) => Number(`${digits}e${power}`)),
   ...range(2_000).map((index) => -(index + 1) / 7),
 ].filter((each) => each !== 0);
 const CONVERT_ALL = `
@@ -105,7 +105,7 @@ for (const tool of ['redis8', 'valkey9'] as const) {
     it('a small set has the same order', async () => {
       await assertLines('SADD s 3 1 2 -5 01', 'SMEMBERS s', 'SSCAN s 0', 'SORT s BY nosort');
       await assertLines('SADD integers 3 1 10 2', 'SORT integers BY nosort LIMIT 1 2');
-      for (const [a, b, c] of sample(fc.tuple(members, members, members), 25)) {
+      for (const [a, b, c] of await sample(fc.tuple(members, members, members), 25)) {
         await assertLines('DEL a b c', `SADD a ${a.join(' ')}`, `SADD b ${b.join(' ')}`);
         await assertLines(`SADD c ${c.slice(0, 2).join(' ')}`, `SMOVE b a ${b[0]}`, 'SREM b z y');
         await assertLines('SMEMBERS a', 'SMEMBERS b', 'SRANDMEMBER a 99', 'SINTER a b');

@@ -1,6 +1,6 @@
 // Runs the packed and installed package on the oldest supported Node.js, and `kvorum/testing` under
-// Bun and Deno. The release suite adds each later major version. A checkout would switch to the
-// Node.js that it pins, so no other test sees what these versions lack.
+// Bun and Deno. A checkout would switch to the Node.js that it pins, so no other test sees what
+// these runtimes lack.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -10,13 +10,10 @@ import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { ROOT } from '../../scripts/checkout.js';
 import { runJob } from '../../scripts/test-job.js';
-import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installPackage } from '../support/install-package.ts';
 import { untilNothingIsLeft } from '../support/leftovers.ts';
-import { requires, type Tool, toolPath } from '../support/tools.ts';
+import { requires, toolPath } from '../support/tools.ts';
 
-const LATER_VERSIONS: readonly Tool[] = ['node23', 'node24', 'node25', 'node26'];
-const VERSIONS: readonly Tool[] = isThorough ? ['node22', ...LATER_VERSIONS] : ['node22'];
 /** These tests run on the pinned Node.js, against nodes of the package. */
 const CLIENT_TESTS = [
   'test/runtimes/served-runtime.test.ts',
@@ -54,14 +51,14 @@ test('the installed package on other runtimes', requires('linux'), async (t) => 
   const project = await installPackage(t);
   await symlink(join(ROOT, 'node_modules/ioredis'), join(project, 'node_modules/ioredis'));
   await mkdir(join(project, 'temporary'));
-  for (const version of VERSIONS) {
-    await t.test(version, requires(version), (t) => testNode(t, project, toolPath(version)));
-  }
+  await t.test('the oldest Node.js', requires('oldestNode'), (t) => {
+    return testNode(t, project, toolPath('oldestNode'));
+  });
 
   await writeFile(join(project, 'cluster.mjs'), CLUSTER_PROGRAM);
   for (const { tool, args } of OTHER_RUNTIMES) {
     const name = `under ${tool}, kvorum/testing uses Node.js, or says that it needs it`;
-    await t.test(name, requires(tool, 'node22'), async () => {
+    await t.test(name, requires(tool, 'oldestNode'), async () => {
       const command = [toolPath(tool), ...args, 'cluster.mjs'];
       const aliases = join(project, tool);
       await mkdir(aliases);
@@ -70,9 +67,9 @@ test('the installed package on other runtimes', requires('linux'), async (t) => 
         run(project, command, { PATH: aliases }),
         /needs Node\.js .* also under (Bun|Deno)/,
       );
-      const PATH = [aliases, dirname(toolPath('node22')), process.env.PATH].join(delimiter);
+      const PATH = [aliases, dirname(toolPath('oldestNode')), process.env.PATH].join(delimiter);
       const { stdout } = await run(project, command, { PATH });
-      match(stdout, /^"nodes" cannot be 0.*\n.*version="v22\.18\.0"/);
+      match(stdout, /^"nodes" cannot be 0.*\n.*version="v26\.6\.0"/);
       await untilNothingIsLeft(join(project, 'temporary'));
     });
   }

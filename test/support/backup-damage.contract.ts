@@ -2,7 +2,7 @@
 // real node and restored into it, and its keys are compared with those at the time of the backup.
 
 import { deepEqual, equal, fail, ok, rejects } from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   isBackupFile,
   isCompacted,
@@ -95,7 +95,7 @@ export class DamagedBackups {
       const name = fc.constantFrom(...(kind === 'add' ? ADDED_NAMES : this.#originals.keys()));
       return fc.record({ kind: fc.constant(kind), name, position: fc.nat() });
     });
-    const property = fc.asyncProperty(damages, async (damage) => {
+    const property = fc.property(damages, async (damage) => {
       const bytes = await this.apply(damage);
       await this.#checkPoints(damage);
       await this.#checkNextBackup(damage, bytes);
@@ -104,7 +104,7 @@ export class DamagedBackups {
     await fc.assert(property, {
       numRuns: fixed.length + count,
       examples: fixed.map((each): [Damage] => [each]),
-      unbiased: true,
+      plugins: [fc.unbiased()],
       endOnFailure: true,
     });
   }

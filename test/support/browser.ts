@@ -37,7 +37,7 @@ export class Browser {
   }
 
   text(): Promise<string> {
-    // biome-ignore lint/performance/useDomNodeTextContent: hidden text must not count as shown.
+    // Unlike textContent, this leaves out hidden text.
     return this.page.locator('body').innerText();
   }
 

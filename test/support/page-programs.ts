@@ -16,7 +16,6 @@ export function parseProgram(page: string, address: string): PageProgram {
   const blocks = [...page.matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(([, block]) => block);
   const joined = blocks.join('\n').replaceAll('127.0.0.1:7001', address);
   if (!joined.includes(LAST_LINE)) throw new Error('the examples do not close their client');
-  if (joined.includes('await using')) throw new Error('Node.js 22 cannot parse "await using"');
   const source = joined.replace(LAST_LINE, '') + LAST_LINE;
   const lines = [...source.matchAll(/console\.log\(.*\); \/\/ (.*)/g)].map(([, line]) => line);
   if (lines.length === 0) throw new Error('the page has no example that prints something');

@@ -7,7 +7,7 @@
 
 import hooks, { type HookCallbacks } from 'node:async_hooks';
 import type { TestContext } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { releaseFinishedTests, trackTest } from './finished-tests.ts';
 import { checkInternalErrors, watchChildProcesses } from './internal-errors/internal-errors.ts';
 import { restoreMocksInReverse } from './mock-order.ts';

@@ -42,11 +42,7 @@ function nodeOfVersion(number: string): Program {
 }
 
 const PROGRAMS = {
-  node22: nodeOfVersion(`${NODE_MIN}.0`),
-  node23: nodeOfVersion('23.11.1'),
-  node24: nodeOfVersion('24.0.0'),
-  node25: nodeOfVersion('25.0.0'),
-  node26: nodeOfVersion('26.0.0'),
+  oldestNode: nodeOfVersion(`${NODE_MIN}.0`),
   bun: { directory: join(INSTALLED, 'bun/bin') },
   deno: { directory: join(INSTALLED, 'deno/bin') },
   redis7: { file: 'redis-server', probe: version(/^Redis server v=7\./) },

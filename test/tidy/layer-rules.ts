@@ -408,12 +408,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/tools/client/',
-    may: [
-      'src/base/',
-      'src/base/host/clock-drift.ts',
-      'src/base/host/network/certificate-host.ts',
-      'src/dynamo/ring/slot.ts',
-    ],
+    may: ['src/base/', 'src/base/host/clock-drift.ts', 'src/dynamo/ring/slot.ts'],
     why: 'it runs in other people’s programs',
   },
   {

@@ -145,6 +145,13 @@ const BANS_IN_CODE: readonly Ban[] = [
   },
 ];
 
+const BANS_IN_TESTS: readonly Ban[] = [
+  {
+    pattern: /(?<!await )\bfc\.assert\(/g,
+    rule: 'await fc.assert(): otherwise the test ends before its property has run',
+  },
+];
+
 const BANS_IN_COMMENTS: readonly Ban[] = [
   { pattern: /@ts-(ignore|nocheck)/g, rule: 'no @ts-ignore: fix the type' },
   { pattern: /eslint-disable/g, rule: 'no eslint-disable: this project uses Biome' },
@@ -215,10 +222,11 @@ export function machineFindings(files: readonly SourceFile[]): Finding[] {
 
 export function banFindings(files: readonly SourceFile[]): Finding[] {
   const sources = files.filter((file) => file.path.startsWith('src/'));
-  return sources.flatMap((file) => [
+  const inSources = sources.flatMap((file) => [
     ...bansIn(file, file.code, isTestMaterial(file.path) ? [] : BANS_IN_CODE),
     ...bansIn(file, file.comments, BANS_IN_COMMENTS),
   ]);
+  return [...inSources, ...files.flatMap((file) => bansIn(file, file.code, BANS_IN_TESTS))];
 }
 
 function bansIn(file: SourceFile, text: string, bans: readonly Ban[]): Finding[] {

@@ -39,7 +39,7 @@ export function strippedText(text: string): StrippedText {
   const comments: string[] = [];
   const braces = new TemplateBraces();
   let before = '';
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const token = tokenAt(text, at, before, braces);
     const piece = text.slice(at, token.end);
     code.push(codeOf(token.kind, piece));

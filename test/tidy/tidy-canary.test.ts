@@ -268,6 +268,8 @@ canary('banned words', banFindings, [
   ['src/base/host/disk/node-disk.ts', 'class A extends EventEmitter {}', false],
   ['src/server/resp/reply.ts', 'console.log(1);', true],
   ['src/server/resp/reply.ts', 'const a = Math.random();', true],
+  ['sim/world/sim-bytes.test.ts', 'fc.assert(property);', true],
+  ['sim/world/sim-bytes.test.ts', 'await fc.assert(property);', false],
   ['src/cluster/node/node.ts', '// @ts-ignore', true],
   ['src/cluster/node/node.ts', '// eslint-disable-next-line', true],
   ['src/cluster/node/node.ts', '// biome-ignore lint/style/x:', true],

@@ -95,10 +95,6 @@ test('the types are those of the oldest supported Node.js', () => {
   // The third number counts the corrections of the types, not the releases of Node.js.
   const typesVersion: string = JSON.parse(read('package.json')).devDependencies['@types/node'];
   deepEqual(typesVersion.replace(/\.\d+$/, ''), NODE_MIN);
-  // This fails to compile if tsconfig.json or the types of a package bring in a later library.
-  type Declared = keyof PromiseConstructor | keyof Map<0, 0> | keyof typeof globalThis;
-  type Later = 'try' | 'getOrInsert' | 'DisposableStack' | 'Float16Array' | 'Temporal';
-  true satisfies [Declared & Later] extends [never] ? true : false;
 });
 
 test('pure files perform no I/O', () => expectNone(purityFindings(files)));

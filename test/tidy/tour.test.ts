@@ -149,7 +149,7 @@ async function recordTrace(
 function listMessageKinds(frame: Buffer): string[] {
   const reader = new ByteReader(frame);
   const kinds: string[] = [];
-  for (readHeader(reader); reader.left > 0; ) {
+  for (readHeader(reader); reader.left > 0;) {
     const message = readMessage(reader);
     if (message.kind === 'reply') kinds.push(message.reply.kind);
     else if (message.kind !== 'gossip') kinds.push(message.request.kind);

@@ -263,7 +263,7 @@ test('the data of 2855d45d, whose large strings get pages when they are edited',
     ok((await (await fetch(`${keyspace}/keys/log`)).text()).includes(log));
     const headers = { 'Content-Type': 'application/json' };
     let feed = '';
-    for (let page = { cursor: undefined, caughtUp: false }; page.caughtUp === false; ) {
+    for (let page = { cursor: undefined, caughtUp: false }; page.caughtUp === false;) {
       const body = JSON.stringify({ consumer: 'test', cursor: page.cursor });
       feed += await (await fetch(`${keyspace}/changes`, { method: 'POST', headers, body })).text();
       page = JSON.parse(feed.trimEnd().split('\n').at(-1) as string);

@@ -17,7 +17,7 @@ import { requires, toolPath } from '../support/tools.ts';
 const TOOLS = requires(
   'the git history',
   'process namespaces',
-  'node22',
+  'oldestNode',
   'curl',
   'haproxy',
   'openssl',
@@ -120,7 +120,7 @@ test('the upgrade page, on a cluster of the previous release', TOOLS, async (t) 
 
 /** Packs the release as the upgrade page says, and follows the production page with it. */
 async function installPreviousRelease(t: TestContext): Promise<Site> {
-  const lab = await MachineLab.open(t, toolPath('node22'));
+  const lab = await MachineLab.open(t, toolPath('oldestNode'));
   const admin = await lab.add('admin', ['198.18.1.1/16']);
   ok(PACK.includes(PREVIOUS_RELEASE));
   const env = { ...process.env, npm_config_pack_destination: admin.home };

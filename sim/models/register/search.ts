@@ -139,7 +139,7 @@ function drawDelays(random: SimRandom, hasFaults: boolean): (step: Step) => numb
 function runSchedule(scenario: Scenario, drawDelay: (step: Step) => number): WaitingTask[] {
   const schedule: WaitingTask[] = [];
   const dueTimes = new Map<WaitingTask, number>();
-  for (let now = 0; ; ) {
+  for (let now = 0; ;) {
     let next: WaitingTask | undefined;
     let earliest = NEVER;
     for (const waiting of scenario.cluster.listReady()) {

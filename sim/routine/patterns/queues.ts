@@ -30,7 +30,7 @@ export async function playQueue(round: Round): Promise<void> {
   };
   const taken: Value[] = [];
   const work = async () => {
-    for (let left = JOBS.length / 2; left > 0; ) {
+    for (let left = JOBS.length / 2; left > 0;) {
       const isDue = world.nowMs >= pushedMs;
       const job = await take();
       if (job === null && !isDue) continue;

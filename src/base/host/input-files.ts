@@ -149,7 +149,7 @@ function readToEnd(fd: number): Buffer {
   const isRegular = fstatSync(fd).isFile();
   const chunk = Buffer.alloc(CHUNK_BYTES);
   const chunks: Buffer[] = [];
-  for (let total = 0; total <= STREAM_BYTES_MAX; ) {
+  for (let total = 0; total <= STREAM_BYTES_MAX;) {
     const count = readBlocking(fd, chunk, isRegular ? total : null);
     if (total + count === 0) throw new Error('the stream is empty, so its writer may have failed');
     if (count === 0) return Buffer.concat(chunks);

@@ -4,7 +4,7 @@
 
 import { registerHooks } from 'node:module';
 import { compileFunction } from 'node:vm';
-import { stripTypes, suppressStrippingWarning } from './strip-types.ts';
+import { stripTypes } from './strip-types.ts';
 
 /**
  * Matches .js and .ts files outside node_modules. Installed packages declare their type correctly.
@@ -13,7 +13,6 @@ const AMBIGUOUS_FILE = /^file:(?!.*\/node_modules\/).*\.([jt]s)$/;
 
 /** Enables syntax detection for all modules that this thread imports afterwards. */
 export function detectModuleSyntax(): void {
-  suppressStrippingWarning();
   registerHooks({
     load(url, context, nextLoad) {
       const [, extension] = AMBIGUOUS_FILE.exec(url) ?? [];

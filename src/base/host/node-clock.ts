@@ -31,8 +31,7 @@ export function nodeClock(): Clock {
     wallUs: withDistinctTimes(microsecondWallClock()),
     busyMs: () => performance.eventLoopUtilization().active,
     cpuMs() {
-      // Node.js 22.18 reports only the time of the whole process.
-      const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
+      const { user, system } = process.threadCpuUsage();
       return (user + system) / 1_000;
     },
     runnableMs: readRunnableMs,

@@ -41,8 +41,7 @@ export type ThreadData = NodeJobsOptions & { readonly loadsAllModules: boolean }
 
 /** A message for the running job `name`, or the request to collect garbage. */
 export type ThreadMessage =
-  | ({ readonly name: string } & ThreadRequest)
-  | { readonly kind: 'collect' };
+  ({ readonly name: string } & ThreadRequest) | { readonly kind: 'collect' };
 
 type ThreadRequest =
   | { readonly kind: 'run'; readonly order: unknown }

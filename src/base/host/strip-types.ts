@@ -12,12 +12,3 @@ export function stripTypes(source: string): string {
     process.emitWarning = emitWarning;
   }
 }
-
-/** Hides the warning that Node.js 23 and 24.0 print when this thread imports TypeScript. */
-export function suppressStrippingWarning(): void {
-  const { emitWarning } = process;
-  process.emitWarning = (warning: string | Error, ...rest: unknown[]) => {
-    if (String(warning).startsWith('Type Stripping is an experimental')) return;
-    Reflect.apply(emitWarning, process, [warning, ...rest]);
-  };
-}

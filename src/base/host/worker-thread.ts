@@ -52,11 +52,8 @@ export function startWorkerThread<Reply>(url: URL, options: WorkerThreadOptions<
   return worker;
 }
 
-/**
- * Returns the processor time of a thread, or 0 if it is not running. Node.js 22.18 and 24.5 report
- * only the time of the whole process.
- */
+/** Returns the processor time of a thread, or 0 if it is not running. */
 export async function readCpuMs(worker: Worker): Promise<number> {
-  const usage = await (worker.cpuUsage?.().catch(() => undefined) ?? process.cpuUsage());
+  const usage = await worker.cpuUsage().catch(() => undefined);
   return usage === undefined ? 0 : (usage.user + usage.system) / 1_000;
 }

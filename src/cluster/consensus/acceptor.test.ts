@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, notDeepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { TestServer } from '../../../test/support/storage/test-engine.ts';
@@ -29,12 +29,12 @@ test('a vote is stored in its documented format', () => {
   deepEqual(readVote(value), VOTE);
 });
 
-test('a mutated record decodes to a vote or fails with BAD_BYTES', () => {
+test('a mutated record decodes to a vote or fails with BAD_BYTES', async () => {
   const samples = [VOTE, { ...VOTE, accepted: undefined }].map((vote) => votePut(vote, true).value);
   const property = fc.property(mutants(samples), (bytes) => {
     readOrExpectedError(() => readVote(bytes), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(2_000));
+  await fc.assert(property, casesOf(2_000));
 });
 
 test('a vote survives a power cut; a corrupt vote gives a new acceptor disk id', async () => {

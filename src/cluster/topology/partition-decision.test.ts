@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import {
   canTakeOver,
@@ -359,7 +359,7 @@ test('clients that take turns soon stop changing the mode', () => {
   deepEqual(changes, ['standalone 6', 'scalable 34']);
 });
 
-test('with any loads and controllers, changes after the third are ten minutes apart', () => {
+test('with any loads and controllers, changes after the third are ten minutes apart', async () => {
   const phase = fc.record({
     load: fc.constantFrom<Load>({}, PLAIN, ROUTED, STANDALONE, PIPELINED, TRANSFERS),
     busy: fc.constantFrom(0, 1),
@@ -383,11 +383,11 @@ test('with any loads and controllers, changes after the third are ten minutes ap
       `${seconds}`,
     );
   });
-  fc.assert(property, { numRuns: 30 });
+  await fc.assert(property, { numRuns: 30 });
   ok(lateCount > 10);
 });
 
-test('a keyspace is gathered only if every disk stays below the usage at which it spreads', () => {
+test('a keyspace is gathered only if no disk reaches the usage at which it spreads', async () => {
   const size = fc.integer({ min: 1, max: 1_000 }).map((megabytes) => 1e6 * megabytes);
   const disk = fc.record({ dataBytes: size, freeBytes: size.map((bytes) => 9 * bytes) });
   const outcomes = new Set<number>();
@@ -404,6 +404,6 @@ test('a keyspace is gathered only if every disk stays below the usage at which i
       ok(length === 0 || Math.max(...usages) < 0.6);
     },
   );
-  fc.assert(property, { numRuns: 30 });
+  await fc.assert(property, { numRuns: 30 });
   deepEqual([...outcomes].sort(), [0, 1]);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -24,9 +24,9 @@ function writers(count: number): VersionVector {
   return Array.from({ length: count }, (_, i) => ({ actor: actorOf(i, 1), counter: i + 1 }));
 }
 
-test('a context survives an encode/decode round trip', () => {
+test('a context survives an encode/decode round trip', async () => {
   const keyspaces = fc.nat(255).map((number) => number as KeyspaceNumber);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(300), keyspaces, (count, keyspace) => {
       const text = encodeContext(writers(count), keyspace);
       assert.match(text, /^[\w-]+$/);
@@ -61,9 +61,9 @@ test('a context has room for five hundred writers', () => {
   assert.equal(decodeContext(text, KEYSPACE).length, 500);
 });
 
-test('any client input decodes to a vector or throws BAD_CONTEXT', () => {
+test('any client input decodes to a vector or throws BAD_CONTEXT', async () => {
   const flip = fc.tuple(fc.nat(TEXT.length - 1), fc.constantFrom(...'ABCxyz019-_+/= é'));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), fc.base64String()), fc.array(flip), (text, flips) => {
       const changed = [...TEXT];
       for (const [at, character] of flips) changed[at] = character;
@@ -80,7 +80,7 @@ test('any client input decodes to a vector or throws BAD_CONTEXT', () => {
   );
 });
 
-test('malformed bytes with a valid checksum decode to a vector or throw BAD_CONTEXT', () => {
+test('malformed bytes with a valid checksum decode to a vector or throw BAD_CONTEXT', async () => {
   const samples = [VECTOR, EMPTY_VECTOR, writers(20)].map((vector) =>
     Buffer.from(encodeContext(vector, KEYSPACE), 'base64url'),
   );
@@ -90,7 +90,7 @@ test('malformed bytes with a valid checksum decode to a vector or throw BAD_CONT
     if (vector === undefined) return;
     assert.deepEqual(decodeContext(encodeContext(vector, KEYSPACE), KEYSPACE), vector);
   });
-  fc.assert(property, casesOf(3_000));
+  await fc.assert(property, casesOf(3_000));
 });
 
 test('a far-future incarnation is rejected, but one from a fast clock is accepted', () => {

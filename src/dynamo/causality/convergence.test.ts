@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type Actor, actorOf, type Dot } from './dot.ts';
 import { closed } from './pruning.ts';
 import {
@@ -268,8 +268,8 @@ const RULES = [
 ] as const;
 
 for (const { name, run, merge } of RULES) {
-  test(`rule ${name}: every replica agrees with the oracle at every step`, () => {
-    fc.assert(
+  test(`rule ${name}: every replica agrees with the oracle at every step`, async () => {
+    await fc.assert(
       fc.property(anySteps, (steps) => {
         run(steps);
       }),
@@ -277,8 +277,8 @@ for (const { name, run, merge } of RULES) {
     );
   });
 
-  test(`rule ${name}: merging is commutative, associative and idempotent`, () => {
-    fc.assert(
+  test(`rule ${name}: merging is commutative, associative and idempotent`, async () => {
+    await fc.assert(
       fc.property(anySteps, fc.nat(), fc.nat(), fc.nat(), (steps, i, j, k) => {
         const states = [EMPTY_OBJECT, ...run(steps)];
         const [a, b, c] = [i, j, k].map((n) => states[n % states.length]!) as [
@@ -297,8 +297,8 @@ for (const { name, run, merge } of RULES) {
     );
   });
 
-  test(`rule ${name}: subsumes agrees with what merge returns`, () => {
-    fc.assert(
+  test(`rule ${name}: subsumes agrees with what merge returns`, async () => {
+    await fc.assert(
       fc.property(anySteps, fc.nat(), fc.nat(), (steps, i, j) => {
         const states = [EMPTY_OBJECT, ...run(steps)];
         const a = states[i % states.length]!;
@@ -314,8 +314,8 @@ for (const { name, run, merge } of RULES) {
   });
 }
 
-test('a write that saw everything leaves exactly one sibling on all replicas', () => {
-  fc.assert(
+test('a write that saw everything leaves exactly one sibling on all replicas', async () => {
+  await fc.assert(
     fc.property(anySteps, (steps) => {
       const states = runWithSiblings(steps);
       const all = states.reduce(mergeObjects<Sibling>, EMPTY_OBJECT);
@@ -330,14 +330,14 @@ test('a write that saw everything leaves exactly one sibling on all replicas', (
   );
 });
 
-test('the oracle detects a merge that resurrects replaced siblings', () => {
+test('the oracle detects a merge that resurrects replaced siblings', async () => {
   // A canary: the tests above only mean something if random histories also expose a wrong merge.
   const broken = (a: StoredObject, b: StoredObject): StoredObject => {
     const { context } = mergeObjects(a, b);
     const dots = new Map([...a.siblings, ...b.siblings].map((s) => [idOf(s), s]));
     return { context, siblings: [...dots.values()] };
   };
-  const samples = fc.sample(anySteps, { numRuns: 200, seed: 1 });
+  const samples = await fc.sample(anySteps, { numRuns: 200, seed: 1 });
   const caught = samples.filter((steps) => {
     const states = runWithSiblings(steps);
     const right = states.reduce(mergeObjects<Sibling>, EMPTY_OBJECT);

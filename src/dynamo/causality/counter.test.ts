@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { ByteReader } from '../../base/bytes.ts';
@@ -126,8 +126,8 @@ function runSteps(steps: readonly Step[], check: (nodes: Nodes) => void): Nodes 
   return nodes;
 }
 
-test('every increment on any node is counted exactly once', () => {
-  fc.assert(
+test('every increment on any node is counted exactly once', async () => {
+  await fc.assert(
     fc.property(counting, (steps) => {
       const nodes = runSteps(steps, () => undefined);
       const sums = steps.flatMap((step) => (step.kind === 'add' ? [step.by] : []));
@@ -138,8 +138,8 @@ test('every increment on any node is counted exactly once', () => {
   );
 });
 
-test('SET and DEL discard only the increments that their writer had seen', () => {
-  fc.assert(
+test('SET and DEL discard only the increments that their writer had seen', async () => {
+  await fc.assert(
     fc.property(everything, (steps) => {
       runSteps(steps, (nodes) => {
         for (const node of nodes.copies.keys()) {
@@ -151,8 +151,8 @@ test('SET and DEL discard only the increments that their writer had seen', () =>
   );
 });
 
-test('merging is associative', () => {
-  fc.assert(
+test('merging is associative', async () => {
+  await fc.assert(
     fc.property(everything, (steps) => {
       const nodes = new Nodes();
       for (const step of steps) nodes.run(step);
@@ -164,8 +164,8 @@ test('merging is associative', () => {
   );
 });
 
-test('replicas in sync fold the contributions of earlier incarnations into the base', () => {
-  fc.assert(
+test('replicas in sync fold the contributions of earlier incarnations into the base', async () => {
+  await fc.assert(
     fc.property(counting, counting, (before, after) => {
       const nodes = runSteps(before, () => undefined);
       const [object] = nodes.copies as [StoredObject];
@@ -180,10 +180,10 @@ test('replicas in sync fold the contributions of earlier incarnations into the b
   );
 });
 
-test('increments count once even if only one node has closed its context', () => {
+test('increments count once even if only one node has closed its context', async () => {
   const add = (at: number, by: bigint): Step => ({ kind: 'add', at, by });
   const closing: Step[] = [add(2, -1n), { kind: 'crash', at: 2 }, add(2, 5n)];
-  fc.assert(
+  await fc.assert(
     fc.property(everything, at, everything, (before, closer, after) => {
       const nodes = runSteps([{ kind: 'set', at: 0, text: '50' }, ...before], () => undefined);
       const [object] = nodes.copies as [StoredObject];
@@ -243,11 +243,11 @@ test('the fast path reads the sum, and a three-node counter needs under 100 byte
   assert.deepEqual(readVersion(new ByteReader(bytes)).context, object.context);
 });
 
-test('corrupt counters are rejected or decode safely', () => {
+test('corrupt counters are rejected or decode safely', async () => {
   const nodes = new Nodes();
   for (const at of [0, 1, 2]) nodes.run({ kind: 'add', at, by: -5n });
   nodes.syncAll();
-  fc.assert(
+  await fc.assert(
     fc.property(mutants([encodeObject(nodes.copies[0]!)]), (bytes) => {
       try {
         decodeObject(bytes);

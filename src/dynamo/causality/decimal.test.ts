@@ -1,6 +1,6 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { addDecimals, isDecimal, subtractDecimals, toDecimal } from './decimal.ts';
 
@@ -21,7 +21,7 @@ test('sums are exact', () => {
   equal(subtractDecimals('1', '1.25'), '-0.25');
 });
 
-test('a conversion keeps the value of a float, and a subtraction undoes an addition', () => {
+test('a conversion keeps the value of a float, and a subtraction undoes an addition', async () => {
   const property = fc.property(anyFloat, anyFloat, (one, other) => {
     const a = toDecimal(String(one))!;
     const b = toDecimal(String(other))!;
@@ -29,11 +29,11 @@ test('a conversion keeps the value of a float, and a subtraction undoes an addit
     ok(isDecimal(addDecimals(a, b)));
     equal(subtractDecimals(addDecimals(a, b), b), a);
   });
-  fc.assert(property, casesOf(300));
+  await fc.assert(property, casesOf(300));
 });
 
-test('any text is refused or becomes a decimal', () => {
+test('any text is refused or becomes a decimal', async () => {
   const anyText = fc.string({ unit: fc.constantFrom(...'0015.-+eEx ') });
   const property = fc.property(anyText, (text) => isDecimal(toDecimal(text) ?? '0'));
-  fc.assert(property, casesOf(1_000));
+  await fc.assert(property, casesOf(1_000));
 });

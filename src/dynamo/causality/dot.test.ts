@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   actorOf,
   compareDots,
@@ -11,10 +11,10 @@ import {
   nodeNumberOf,
 } from './dot.ts';
 
-test('an actor is a safe integer that holds node number and incarnation', () => {
+test('an actor is a safe integer that holds node number and incarnation', async () => {
   const numbers = fc.oneof(fc.nat(NODE_NUMBER_MAX), fc.constant(NODE_NUMBER_MAX));
   const incarnations = fc.oneof(fc.nat(INCARNATION_MAX), fc.constant(INCARNATION_MAX));
-  fc.assert(
+  await fc.assert(
     fc.property(numbers, incarnations, (nodeNumber, incarnation) => {
       const actor = actorOf(nodeNumber, incarnation);
       assert.ok(Number.isSafeInteger(actor));

@@ -285,7 +285,7 @@ class TableReader {
   #skipAfterName(flags: number): void {
     const reader = this.#reader;
     const hasRun = (flags & HAS_RUN) !== 0;
-    for (let numbers = hasRun ? 5 : 3; numbers > 0; ) if (reader.u8() < 0x80) numbers -= 1;
+    for (let numbers = hasRun ? 5 : 3; numbers > 0;) if (reader.u8() < 0x80) numbers -= 1;
     if (hasRun || (flags & HAS_VALUE) !== 0) reader.skip(reader.varint());
   }
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { actorOf } from './dot.ts';
 import { firstStrippableMs, stripExpired } from './expired-values.ts';
 import { decodeObject, encodeObject } from './object-format.ts';
@@ -41,7 +41,7 @@ test('intents and integers keep their values', () => {
   }
 });
 
-test('stripping at any time gives the same result as stripping at the end', () => {
+test('stripping at any time gives the same result as stripping at the end', async () => {
   const replica = fc.nat(2);
   const step = fc.oneof(
     fc.record({ write: replica, expiresAt: fc.constantFrom(0, 500, 2_000) }),
@@ -69,7 +69,7 @@ test('stripping at any time gives the same result as stripping at the end', () =
       deepEqual(stripping, whole);
     },
   );
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test('merging a stub with its unstripped value changes neither copy', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MAX_AHEAD_MS, millisOf, observe, tick } from './hybrid-clock.ts';
 
 const NOW = 1_800_000_000_000;
@@ -41,14 +41,14 @@ test("a write is ordered after a peer's write whose message was received earlier
   assert.ok(ours > theirs);
 });
 
-test('with skewed clocks, hybrid time is monotonic, causal and bounded by the skew', () => {
+test('with skewed clocks, hybrid time is monotonic, causal and bounded by the skew', async () => {
   const skewMs = MAX_AHEAD_MS - 1_000;
   const steps = fc.array(fc.record({ from: fc.nat(3), to: fc.nat(3), passMs: fc.nat(20) }), {
     minLength: 1,
     maxLength: 200,
   });
   const skews = fc.array(fc.integer({ min: 0, max: skewMs }), { minLength: 4, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, skews, (messages, ahead) => {
       const clocks = [0, 0, 0, 0];
       let wallMs = NOW;

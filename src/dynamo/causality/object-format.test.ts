@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, refuseLargeAllocations } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteSpan, ByteWriter } from '../../base/bytes.ts';
@@ -73,7 +73,7 @@ test('the example in the file header encodes and decodes as documented', () => {
   assert.deepEqual(decodeObject(Buffer.from(EXAMPLE, 'hex')), oneSibling());
 });
 
-test('a template writes the bytes of the general encoder', () => {
+test('a template writes the bytes of the general encoder', async () => {
   const anyKind = fc.record({
     origin: fc.constantFrom(undefined, { time: 5, node: 300 }),
     isCollection: fc.constantFrom(undefined, true as const),
@@ -88,11 +88,11 @@ test('a template writes the bytes of the general encoder', () => {
     const expected = oneSibling({ ...kind, expiresAt, value: Buffer.from(value) });
     assert.deepEqual(w.view(), encodeObject(expected));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test('any object survives an encode/decode round trip', () => {
-  fc.assert(
+test('any object survives an encode/decode round trip', async () => {
+  await fc.assert(
     fc.property(anyObject, (object) => {
       assert.deepEqual(decodeObject(encodeObject(object)), object);
     }),
@@ -100,7 +100,7 @@ test('any object survives an encode/decode round trip', () => {
   assert.deepEqual(decodeObject(encodeObject(EMPTY_OBJECT)), EMPTY_OBJECT);
 });
 
-test('an object that is decoded from a span outlasts its bytes, and must fill the span', () => {
+test('an object decoded from a span outlasts its bytes, and must fill the span', async () => {
   const property = fc.property(anyObject, (object) => {
     const bytes = Buffer.concat([Buffer.of(9), encodeObject(object), Buffer.of(9)]);
     const decode = (length: number) => {
@@ -114,11 +114,11 @@ test('an object that is decoded from a span outlasts its bytes, and must fill th
     bytes.fill(0);
     assert.deepEqual(decoded, object);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test('a message can contain several objects and versions in a row', () => {
-  fc.assert(
+test('a message can contain several objects and versions in a row', async () => {
+  await fc.assert(
     fc.property(anyObject, anyObject, (a, b) => {
       const w = new ByteWriter(1);
       writeObject(w, a);
@@ -133,8 +133,8 @@ test('a message can contain several objects and versions in a row', () => {
   );
 });
 
-test('an object starts with its version', () => {
-  fc.assert(
+test('an object starts with its version', async () => {
+  await fc.assert(
     fc.property(anyObject, (object) => {
       assert.deepEqual(readVersion(new ByteReader(encodeObject(object))), versionOf(object));
     }),
@@ -214,8 +214,8 @@ function checkDecoding(bytes: Buffer): 'sound' | 'refused' {
   return 'sound';
 }
 
-test('random bytes are rejected or decode to a valid object', () => {
-  fc.assert(
+test('random bytes are rejected or decode to a valid object', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), fc.boolean(), (bytes, hasFormat) => {
       checkDecoding(Buffer.from(hasFormat ? [1, ...bytes] : bytes));
     }),
@@ -223,8 +223,8 @@ test('random bytes are rejected or decode to a valid object', () => {
   );
 });
 
-test('flipped bits are rejected or decode to a valid object; truncation is rejected', () => {
-  fc.assert(
+test('flipped bits are rejected or decode to a valid object; truncation is rejected', async () => {
+  await fc.assert(
     fc.property(anyObject, fc.nat(), fc.nat(), (object, bit, cut) => {
       const bytes = encodeObject(object);
       const flipped = Buffer.from(bytes);
@@ -237,7 +237,7 @@ test('flipped bits are rejected or decode to a valid object; truncation is rejec
   );
 });
 
-test('mutated objects are rejected or decode to a valid object', () => {
+test('mutated objects are rejected or decode to a valid object', async () => {
   const dots = [actorOf(5, 1), actorOf(9, 2)].map((actor) => ({ actor, counter: 300 }));
   const [one, two] = dots.map((dot) => oneSibling({ dot }).siblings[0]!);
   const samples = [
@@ -245,7 +245,7 @@ test('mutated objects are rejected or decode to a valid object', () => {
     encodeObject(oneSibling({ expiresAt: NOW, value: Buffer.alloc(300, 'v') })),
     encodeObject({ context: dots, siblings: [one!, { ...two!, dot: dots[1]! }] }),
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(mutants(samples), (bytes) => {
       checkDecoding(bytes);
     }),

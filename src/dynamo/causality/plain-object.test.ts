@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { hasCode } from '../../base/errors.ts';
@@ -205,7 +205,7 @@ function hasSeveralIncarnations({ context }: StoredObject, { actor }: Dot): bool
   return hasEarlierIncarnations(context) || context.some(isOther);
 }
 
-test('a put over a counter encodes the same as successorOf, or is declined', () => {
+test('a put over a counter encodes the same as successorOf, or is declined', async () => {
   const anyWrite = fc.record({
     at: fc.nat(1),
     kind: fc.constantFrom('put', 'put', 'add', 'derived add', 'merge'),
@@ -236,12 +236,12 @@ test('a put over a counter encodes the same as successorOf, or is declined', () 
       seen[bytes === undefined ? 'declined' : 'written'] += 1;
     }
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
   assert.ok(Math.min(seen.written, seen.declined) > 20, JSON.stringify(seen));
 });
 
 for (const rule of RULES) {
-  test(`rule ${rule.name}: PlainObject.read agrees with decodeObject`, () => {
+  test(`rule ${rule.name}: PlainObject.read agrees with decodeObject`, async () => {
     let plain = 0;
     let all = 0;
     const property = fc.property(anySteps, anyScale, (steps, scale) => {
@@ -254,11 +254,11 @@ for (const rule of RULES) {
         all += 1;
       }
     });
-    fc.assert(property, { numRuns: 500 });
+    await fc.assert(property, { numRuns: 500 });
     assert.ok(plain > all / 2, `${plain} of ${all} objects took the fast path`);
   });
 
-  test(`rule ${rule.name}: writeSuccessor agrees with writeSibling`, () => {
+  test(`rule ${rule.name}: writeSuccessor agrees with writeSibling`, async () => {
     let plain = 0;
     let all = 0;
     const value = fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(bytes));
@@ -278,11 +278,11 @@ for (const rule of RULES) {
         all += isAbsent ? 0 : 1;
       }
     });
-    fc.assert(property, { numRuns: 1_000 });
+    await fc.assert(property, { numRuns: 1_000 });
     assert.ok(plain > all / 2, `${plain} of ${all} successors took the fast path`);
   });
 
-  test(`rule ${rule.name}: an absent key behaves like its purge watermark`, () => {
+  test(`rule ${rule.name}: an absent key behaves like its purge watermark`, async () => {
     const seen = { successors: 0, replaced: 0, kept: 0 };
     const property = fc.property(anySteps, anyScale, fc.nat(), (steps, scale, n) => {
       const { replicas, states } = run(steps, scale, rule);
@@ -302,11 +302,11 @@ for (const rule of RULES) {
         seen[isReplaced ? 'replaced' : 'kept'] += 1;
       }
     });
-    fc.assert(property, { numRuns: 300 });
+    await fc.assert(property, { numRuns: 300 });
     assert.ok(Math.min(...Object.values(seen)) > 20, JSON.stringify(seen));
   });
 
-  test(`rule ${rule.name}: isReplacedBy agrees with mergeObjects`, () => {
+  test(`rule ${rule.name}: isReplacedBy agrees with mergeObjects`, async () => {
     let replaced = 0;
     let all = 0;
     const property = fc.property(anySteps, anyScale, fc.nat(), (steps, scale, n) => {
@@ -327,7 +327,7 @@ for (const rule of RULES) {
         all += 1;
       }
     });
-    fc.assert(property, { numRuns: 1_000 });
+    await fc.assert(property, { numRuns: 1_000 });
     assert.ok(replaced > all / 3, `${replaced} of ${all} copies were replaced`);
     assert.ok(replaced < all * 0.9, `${replaced} of ${all} copies were replaced`);
   });
@@ -374,13 +374,13 @@ const anyPlainObject: fc.Arbitrary<StoredObject> = fc
     return written(context.length === 0 ? entries(1) : context, n);
   });
 
-test('isReplacedBy agrees with mergeObjects even if a write is missing from both copies', () => {
+test('isReplacedBy agrees with mergeObjects even if both copies lack a write', async () => {
   const property = fc.property(anyPlainObject, anyPlainObject, (ours, theirs) => {
     assert.ok(read(before, encodeObject(ours)) && read(other, encodeObject(theirs)));
     const isReplaced = encodeObject(mergeObjects(ours, theirs)).equals(encodeObject(theirs));
     assert.equal(isReplacedBy(before, other), isReplaced);
   });
-  fc.assert(property, { numRuns: 5_000 });
+  await fc.assert(property, { numRuns: 5_000 });
 });
 
 test('the fast path accepts contexts and successors of up to 16 entries', () => {
@@ -417,7 +417,7 @@ test('writeSuccessor declines an object with the maximum timestamp', () => {
   );
 });
 
-test('mutated objects are rejected, or read the same as by decodeObject', () => {
+test('mutated objects are rejected, or read the same as by decodeObject', async () => {
   const history: Step[] = (['put', 'put', 'crash', 'put', 'close', 'expiring put'] as const).map(
     (kind, i) => ({ kind, at: i % 3 === 2 ? 0 : i % 3, from: 0, time: i, valueLength: 30 }),
   );
@@ -441,7 +441,7 @@ test('mutated objects are rejected, or read the same as by decodeObject', () => 
     if (next !== undefined) assert.deepEqual(next, expectedSuccessor(object, dot, 5, value));
     if (read(other, theirs)) isReplacedBy(before, other);
   });
-  fc.assert(property, casesOf(10_000));
+  await fc.assert(property, casesOf(10_000));
   assert.ok(plain > 500, `${plain} mutants took the fast path`);
 });
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { actorOf } from './dot.ts';
 import { decodeObject, encodeObject } from './object-format.ts';
 import { ACTORS_MAX, closed, hasEarlierIncarnations, trimmed } from './pruning.ts';
@@ -153,7 +153,7 @@ function mergeInOrder(replicas: readonly StoredObject[], order: readonly number[
   return order.map((i) => replicas[i]!).reduce(mergeObjects<Sibling>);
 }
 
-test('replicas with cut contexts converge in any order and lose no value', () => {
+test('replicas with cut contexts converge in any order and lose no value', async () => {
   let cuts = 0;
   const orders = [
     [0, 1, 2],
@@ -173,7 +173,7 @@ test('replicas with cut contexts converge in any order and lose no value', () =>
     assert.deepEqual(decodeObject(encodeObject(first!)), first);
     if (cutOf(first!.context) > 0) cuts += 1;
   });
-  fc.assert(property, { numRuns: 100 });
+  await fc.assert(property, { numRuns: 100 });
   assert.ok(cuts > 20, `${cuts} of 100 were cut`);
 });
 

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import type { Effect } from '../../base/write-effect.ts';
 import { parseIntegerValue, withClosedContext } from './counter.ts';
@@ -203,7 +203,7 @@ function histories(commands: readonly Write['command'][], marks = [true]) {
   });
 }
 
-test('the result of a merge depends neither on its order nor on which copies are stubs', () => {
+test('a merge depends neither on its order nor on which copies are stubs', async () => {
   const property = fc.property(
     histories([...WRITES, 'del', 'getdel'], [true, true, false]),
     ({ copies: [a, b, c] }) => {
@@ -225,7 +225,7 @@ test('the result of a merge depends neither on its order nor on which copies are
       notEqual(visibleValue(expected, 0)?.split(' ')[0], '', 'no write has an empty value');
     },
   );
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });
 
 /** Returns what clients see after the copies are merged, which must not depend on the order. */
@@ -257,7 +257,7 @@ test('closing a context does not remove the last increment that could replace a 
   equal(withClosedContext(next, [1, 2, 3]).context.length, next.context.length - 1);
 });
 
-test('concurrent writes of which none deletes or expires never merge into no value', () => {
+test('concurrent writes of which none deletes or expires never merge into no value', async () => {
   const atMs = fc.oneof({ arbitrary: fc.nat(9), weight: 9 }, fc.constant(LATE_MS));
   const untilMs = fc.constantFrom(undefined, LONG_MS);
   const writesOf = (node: number, ...usual: Write['command'][]) => {
@@ -287,12 +287,12 @@ test('concurrent writes of which none deletes or expires never merge into no val
     );
     notEqual(outcome, undefined);
   });
-  fc.assert(property, casesOf(1_000));
+  await fc.assert(property, casesOf(1_000));
 });
 
-test('the writes of three replicas never merge into a tombstone without a delete', () => {
+test('the writes of three replicas never merge into a tombstone without a delete', async () => {
   const property = fc.property(histories(WRITES), ({ copies }) => {
     equal(copies.reduce(merge).siblings[0]?.isTombstone ?? false, false);
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });

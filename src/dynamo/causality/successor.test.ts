@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { hasCode } from '../../base/errors.ts';
@@ -94,8 +94,8 @@ function copiesAfter(all: readonly (Step | [number, number])[]) {
   return result as [StoredObject, StoredObject, StoredObject];
 }
 
-test('copies converge regardless of merge order', () => {
-  fc.assert(
+test('copies converge regardless of merge order', async () => {
+  await fc.assert(
     fc.property(steps, (all) => {
       const [a, b, c] = copiesAfter(all);
       const merged = merge(merge(a, b), c);
@@ -115,11 +115,11 @@ test('a counter without origins does not bring back a base that was replaced', (
   equal(visibleValue(merge(merge(appended, counted), set)), '10002');
 });
 
-test('a SET wins over all derived writes that race with it, regardless of clocks', () => {
+test('a SET wins over all derived writes that race with it, regardless of clocks', async () => {
   const soon = fc.nat(5_000);
   const chain = fc.array(fc.record({ command: derived, node: fc.constant(1), atMs: soon }));
   const history = fc.array(fc.record({ command, node, atMs: soon }));
-  fc.assert(
+  await fc.assert(
     fc.property(history, chain, soon, (before, racing, setMs) => {
       const base = before.reduce((object, step) => run(object, step), EMPTY_OBJECT);
       const set = run(base, { command: 'set', node: 2, atMs: setMs });
@@ -194,7 +194,7 @@ test('a put is repeated if a write is derived from a missed write after the repo
   deepEqual(commands.filter(mustRepeatAfter), ['append', 'incr', 'expire', 'getdel']);
 });
 
-test('objects with origins take the fast path; corrupt input is rejected or harmless', () => {
+test('objects with origins take the fast path; corrupt input is rejected or harmless', async () => {
   const base = run(EMPTY_OBJECT, { command: 'set', node: 1, atMs: 0 });
   const commands = ['append', 'incr', 'expire', 'del'] as const;
   const objects = commands.map((command) => run(base, { command, node: 2, atMs: 70 }));
@@ -209,7 +209,7 @@ test('objects with origins take the fast path; corrupt input is rejected or harm
     return bytes.subarray(plain.valueFrom, plain.valueFrom + plain.valueLength);
   };
   deepEqual(samples.map(plainValue).map(String), ['5001', '501', '500', '']);
-  fc.assert(
+  await fc.assert(
     fc.property(mutants(samples), (bytes) => {
       try {
         const { siblings } = decodeObject(bytes);

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import { actorOf } from './dot.ts';
@@ -109,8 +109,8 @@ test('a vector is ahead of a dot if it has a later write or a later incarnation'
   assert.equal(lastIncarnationOf(known, 'c'.charCodeAt(0)), 0);
 });
 
-test('merging is commutative, associative and idempotent, and makes a sorted vector', () => {
-  fc.assert(
+test('merging is commutative, associative and idempotent, and makes a sorted vector', async () => {
+  await fc.assert(
     fc.property(anyVector, anyVector, anyVector, (a, b, c) => {
       const ab = mergeVectors(a, b);
       assert.deepEqual(ab, mergeVectors(b, a));
@@ -123,8 +123,8 @@ test('merging is commutative, associative and idempotent, and makes a sorted vec
   );
 });
 
-test('operations that change nothing return the same reference', () => {
-  fc.assert(
+test('operations that change nothing return the same reference', async () => {
+  await fc.assert(
     fc.property(anyVector, anyVector, (a, b) => {
       assert.equal(mergeVectors(a, b) === a, descends(a, b));
       if (descends(b, a) && !descends(a, b)) assert.equal(mergeVectors(a, b), b);
@@ -135,8 +135,8 @@ test('operations that change nothing return the same reference', () => {
   );
 });
 
-test('withDot covers the dot and nothing else that is new', () => {
-  fc.assert(
+test('withDot covers the dot and nothing else that is new', async () => {
+  await fc.assert(
     fc.property(anyVector, anyVector, (a, b) => {
       for (const { actor, counter } of b) {
         const dot = { actor, counter };
@@ -147,8 +147,8 @@ test('withDot covers the dot and nothing else that is new', () => {
   );
 });
 
-test('a vector survives a round trip and takes at most 5 bytes per writer', () => {
-  fc.assert(
+test('a vector survives a round trip and takes at most 5 bytes per writer', async () => {
+  await fc.assert(
     fc.property(anyVector, (value) => {
       assert.deepEqual(readVector(new ByteReader(bytesOf(value))), value);
     }),

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import type { ElementChange } from '../../base/write-effect.ts';
@@ -97,7 +97,7 @@ test('a table repeats no value, also after a merge', () => {
   for (const { siblings } of [base, merged]) ok(siblings[0]!.table!.length < 100 * 15);
 });
 
-test('a write decodes only the entries of its names, and leaves the same table', () => {
+test('a write decodes only the entries of its names, and leaves the same table', async () => {
   const anyNames = fc.uniqueArray(fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 3 }));
   const property = fc.property(anyNames, anyNames, (present, wanted) => {
     const all = (names: string[], value: string) =>
@@ -117,7 +117,7 @@ test('a write decodes only the entries of its names, and leaves the same table',
     equal(partial.skipped?.nameCount, 1 + present.filter((name) => !wanted.includes(name)).length);
     deepEqual(encodeTable(partial, time), table);
   });
-  fc.assert(property, casesOf(200));
+  await fc.assert(property, casesOf(200));
 });
 
 test('a successor merges without decoding its table', () => {
@@ -219,15 +219,15 @@ function sampleObjects(): StoredObject[] {
   ];
 }
 
-test('a mutated object with a table is rejected, or can be encoded again', () => {
+test('a mutated object with a table is rejected, or can be encoded again', async () => {
   const property = fc.property(mutants(sampleObjects().map(encodeObject)), (bytes) => {
     const object = readOrExpectedError(() => decodeObject(bytes), ['BAD_BYTES']);
     if (object !== undefined) deepEqual(decodeObject(encodeObject(object)), object);
   });
-  fc.assert(property, casesOf(2_000));
+  await fc.assert(property, casesOf(2_000));
 });
 
-test('a mutated table is rejected by its decoder or by a merge, or else merges', () => {
+test('a mutated table is rejected by its decoder or by a merge, or else merges', async () => {
   const samples = sampleObjects();
   const concurrent = setFields(samples[0]!, actorOf(3, 1), { d: '4' });
   const tables = samples.map(({ siblings }) => siblings[0]!.table!);
@@ -241,10 +241,10 @@ test('a mutated table is rejected by its decoder or by a merge, or else merges',
     deepEqual(decodeTable(encodeTable(decoded, time), time), decoded);
     readOrExpectedError(() => encodeObject(mergeStored(damaged, concurrent)), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(5_000));
+  await fc.assert(property, casesOf(5_000));
 });
 
-test('an encoded object replaces a copy only if their merge has exactly its bytes', () => {
+test('an encoded object replaces a copy only if their merge has exactly its bytes', async () => {
   const step = fc.record({
     at: fc.nat(2),
     from: fc.nat(2),
@@ -279,6 +279,6 @@ test('an encoded object replaces a copy only if their merge has exactly its byte
       }
     }
   });
-  fc.assert(property, casesOf(50));
+  await fc.assert(property, casesOf(50));
   ok(replacedCount > 100, `only ${replacedCount} objects with tables have replaced a copy`);
 });

@@ -148,7 +148,7 @@ export function serveItems(
   handler: ItemHandler,
 ): Promise<void> | undefined {
   let deferred: DeferredItems | undefined;
-  for (const item = new ItemReader(keyspace, items); item.next(); ) {
+  for (const item = new ItemReader(keyspace, items); item.next();) {
     if (handler.serve(item)) continue;
     if (!(deferred ??= new DeferredItems(context, keyspace)).add(item)) handler.giveUp(item);
   }

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ArrivalWindow, FailureDetector } from './failure-detector.ts';
 import { GOSSIP_PRESETS } from './gossip-preset.ts';
 import { OwnPauses } from './own-pauses.ts';
@@ -218,7 +218,7 @@ test('phi is the tail of the normal distribution', () => {
   }
 });
 
-test('phi grows with the silence, is finite, and forgets old intervals', () => {
+test('phi grows with the silence, is finite, and forgets old intervals', async () => {
   const pauses = fc.array(fc.integer({ min: 0, max: 5_000 }), { maxLength: 200 });
   const property = fc.property(pauses, fc.nat(10_000), fc.nat(10_000), (list, silence, more) => {
     const window = new ArrivalWindow(250);
@@ -229,5 +229,5 @@ test('phi grows with the silence, is finite, and forgets old intervals', () => {
     for (let i = 0; i < 1_000; i++) window.add(250);
     ok(Math.abs(window.meanMs - 250) < 1 && window.deviationMs < 1);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

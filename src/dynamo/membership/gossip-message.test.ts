@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -131,13 +131,13 @@ function read(bytes: Buffer): GossipMessage {
   return each;
 }
 
-test('messages are equal after decoding, and no longer than computed', () => {
+test('messages are equal after decoding, and no longer than computed', async () => {
   const property = fc.property(message, (each) => {
     const bytes = encode(each);
     deepEqual(read(bytes), each);
     ok(bytes.length <= messageBytes(each), `${bytes.length} of ${messageBytes(each)}`);
   });
-  fc.assert(property, casesOf(300));
+  await fc.assert(property, casesOf(300));
 });
 
 test('gossip has the bytes of its examples', () => {
@@ -197,10 +197,10 @@ function firstReleaseMembers(bytes: Buffer): number[] {
   return members;
 }
 
-test('mutated gossip is decoded or refused with BAD_BYTES', () => {
-  const samples = fc.sample(message, { numRuns: 20, seed: 1 }).map(encode);
+test('mutated gossip is decoded or refused with BAD_BYTES', async () => {
+  const samples = (await fc.sample(message, { numRuns: 20, seed: 1 })).map(encode);
   const property = fc.property(mutants(samples), (bytes) => {
     readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(5_000));
+  await fc.assert(property, casesOf(5_000));
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   GossipNet,
   type GossipNetOptions,
@@ -42,7 +42,7 @@ function allAlive(net: GossipNet): () => boolean {
   return () => net.nodes.every((_, member) => allReport(net, member, 'alive')());
 }
 
-test('all nodes discover each other despite lost, duplicated and reordered messages', () => {
+test('all nodes discover each other despite lost, duplicated and reordered messages', async () => {
   const conditions = fc.record(
     {
       nodes: fc.integer({ min: 2, max: 12 }),
@@ -63,7 +63,7 @@ test('all nodes discover each other despite lost, duplicated and reordered messa
     };
     ok(net.until(isSpread, 30_000) < 30_000, 'every heartbeat has reached all nodes');
   });
-  fc.assert(property, { numRuns: 30 });
+  await fc.assert(property, { numRuns: 30 });
 });
 
 test('all nodes mark a silent node down within 2.5 s, and alive when it returns', () => {
@@ -178,18 +178,22 @@ const heartbeats = fc.array(
   ),
 );
 
-test('tables agree whatever the order and repetition of heartbeats', () => {
-  const property = fc.property(heartbeats, fc.infiniteStream(fc.nat()), (received, rng) => {
-    const [one, other] = [tableOf(0), tableOf(0)];
-    for (const heartbeat of received) one.merge(heartbeat);
-    const doubled = [...received, ...received].sort(() => (rng.next().value % 3) - 1);
-    for (const heartbeat of doubled) other.merge(heartbeat);
-    for (const index of MEMBERS.keys()) deepEqual(other.of(index), one.of(index));
-  });
-  fc.assert(property);
+test('tables agree whatever the order and repetition of heartbeats', async () => {
+  const property = fc.property(
+    heartbeats,
+    fc.iterator(fc.nat(), { minLength: Infinity }),
+    (received, rng) => {
+      const [one, other] = [tableOf(0), tableOf(0)];
+      for (const heartbeat of received) one.merge(heartbeat);
+      const doubled = [...received, ...received].sort(() => ((rng.next().value as number) % 3) - 1);
+      for (const heartbeat of doubled) other.merge(heartbeat);
+      for (const index of MEMBERS.keys()) deepEqual(other.of(index), one.of(index));
+    },
+  );
+  await fc.assert(property);
 });
 
-test('a member that left stays so until it starts again', () => {
+test('a member that left stays so until it starts again', async () => {
   const property = fc.property(heartbeats, fc.nat(9), (received, version) => {
     const table = tableOf(0);
     table.merge(heartbeatOf(12, 3, version, true));
@@ -199,7 +203,7 @@ test('a member that left stays so until it starts again', () => {
     equal(table.merge(heartbeatOf(12, 4, 0)), 1);
     ok(!table.of(1).hasLeft);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('a node refutes a newer heartbeat of itself with a higher generation', () => {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, throws } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AT, BUILT_IN_FUNCTIONS, jsonFields } from './built-in-functions.ts';
 import { parseJson } from './canonical-json.ts';
 import { type MergeFunction, type MergeInput, mergeAll } from './merge-function.ts';
@@ -60,7 +60,7 @@ const SHAPES = {
 };
 
 for (const [name, shape] of Object.entries(SHAPES)) {
-  test(`${name}: order, grouping and repetition do not change the result`, () => {
+  test(`${name}: order, grouping and repetition do not change the result`, async () => {
     const fn = builtInFunction(name);
     const sibling = fc.record({
       value: shape.map((value): Uint8Array => Buffer.from(JSON.stringify(value))),
@@ -69,7 +69,7 @@ for (const [name, shape] of Object.entries(SHAPES)) {
     });
     const siblings = fc.array(sibling, { minLength: 1, maxLength: 6 });
     const picks = fc.array(fc.nat(), { minLength: 12, maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(siblings, picks, (inputs, randoms) => {
         const straight = Buffer.from(mergeAll(fn, inputs)).toString();
         equal(Buffer.from(fn.close(mergeInRandomOrder(fn, inputs, randoms))).toString(), straight);
@@ -189,8 +189,8 @@ test('fields may have any name', () => {
 const object = fc.dictionary(fc.constantFrom('a', 'b', 'c'), fc.integer({ min: 0, max: 3 }));
 const written = fc.tuple(object, fc.integer({ min: 1, max: 4 }));
 
-test('writing back an unchanged value changes nothing', () => {
-  fc.assert(
+test('writing back an unchanged value changes nothing', async () => {
+  await fc.assert(
     fc.property(fc.array(written, { minLength: 1, maxLength: 4 }), written, (writes, other) => {
       const read = readAfter(...writes);
       deepEqual(readAfter([read, 9]), read);

@@ -1,6 +1,6 @@
 import { deepEqual, notDeepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { actorOf } from '../causality/dot.ts';
@@ -45,7 +45,7 @@ function order(a: number, b: number): number {
   return a - b;
 }
 
-test('successive changes of a key add up to the digest of its last context', () => {
+test('successive changes of a key add up to the digest of its last context', async () => {
   const check = fc.property(fc.nat(2 ** 32 - 1), keys, fc.array(contexts), (seed, at, steps) => {
     let [high, low] = [0, 0];
     let known: VersionVector = [];
@@ -56,16 +56,16 @@ test('successive changes of a key add up to the digest of its last context', () 
     }
     deepEqual({ high, low }, digestOf(seed, at, known));
   });
-  fc.assert(check);
+  await fc.assert(check);
 });
 
-test('a different key, keyspace, context or cluster gives a different digest', () => {
+test('a different key, keyspace, context or cluster gives a different digest', async () => {
   const copies = fc.tuple(fc.nat(3), keys, contexts);
   const check = fc.property(copies, copies, (a, b) => {
     fc.pre(a[2].length > 0 && JSON.stringify(a) !== JSON.stringify(b));
     notDeepEqual(digestOf(...a), digestOf(...b));
   });
-  fc.assert(check, { numRuns: 2_000 });
+  await fc.assert(check, { numRuns: 2_000 });
 });
 
 test('an empty context has the digest 0', () => {
@@ -73,7 +73,7 @@ test('an empty context has the digest 0', () => {
   deepEqual(digestOf(7, at, []), { high: 0, low: 0 });
 });
 
-test('digests of encoded copies equal the digests of the decoded copies', () => {
+test('digests of encoded copies equal the digests of the decoded copies', async () => {
   const sum = new DigestSum();
   const span = new ByteSpan();
   const sides = fc.tuple(contexts, contexts);
@@ -87,5 +87,5 @@ test('digests of encoded copies equal the digests of the decoded copies', () => 
     const { high, low } = sum;
     deepEqual({ high, low }, digestChange(seed, at, before, after));
   });
-  fc.assert(check, { numRuns: 1_000 });
+  await fc.assert(check, { numRuns: 1_000 });
 });

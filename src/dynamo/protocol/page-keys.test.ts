@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { slotOf } from '../ring/slot.ts';
 import {
@@ -21,7 +21,7 @@ test("in no slot does a page have a key that is stored in a client's name", () =
   }
 });
 
-test('a key names its page, and sorts by a hash of its collection', () => {
+test('a key names its page, and sorts by a hash of its collection', async () => {
   const pages = fc.record({
     slot: fc.nat(SLOT_COUNT - 1).map((slot) => slot as Slot),
     id: fc.maxSafeNat(),
@@ -35,5 +35,5 @@ test('a key names its page, and sorts by a hash of its collection', () => {
     assert.ok(keyBeforePages(slot, hash).compare(key) < 0 && key.compare(keyAfterPages(slot)) < 0);
     assert.ok(hash === 2 ** 32 - 1 || key.compare(keyBeforePages(slot, hash + 1)) < 0);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

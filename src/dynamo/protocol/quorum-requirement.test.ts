@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { hasCode } from '../../base/errors.ts';
 import { ReadQuorum } from '../replication/quorum/read-quorum.ts';
 import { WriteQuorum } from '../replication/quorum/write-quorum.ts';
@@ -198,8 +198,8 @@ function firstQuorum(need: QuorumRequirement, { drawing, order }: Case): readonl
   throw new Error('the requirement is not met even by all replicas');
 }
 
-test('reads and writes are decided as soon as every clause is met, and never before', () => {
-  fc.assert(
+test('reads and writes are decided as soon as every clause is met, and never before', async () => {
+  await fc.assert(
     fc.property(CASES, LEVELS, fc.nat(), (drawn, level, seed) => {
       const names = Object.keys(drawn.copies);
       const keyspace = { name: 'k', n: drawn.drawing.length, copies: drawn.copies };
@@ -240,8 +240,8 @@ const INTERSECTING_LEVELS: readonly (readonly [
 ];
 
 for (const [w, r, where] of INTERSECTING_LEVELS) {
-  test(`a read at ${r} intersects every write at ${w} (read ${where})`, () => {
-    fc.assert(
+  test(`a read at ${r} intersects every write at ${w} (read ${where})`, async () => {
+    await fc.assert(
       fc.property(CASES, fc.nat(), fc.nat(), (drawn, writeSeed, readSeed) => {
         const { copies, drawing, otherOrder } = drawn;
         const names = Object.keys(copies);
@@ -275,8 +275,8 @@ function satisfyingSets(
   });
 }
 
-test('two requirements intersect if no two sets of replicas that meet them are disjoint', () => {
-  fc.assert(
+test('requirements intersect if no two sets of replicas that meet them are disjoint', async () => {
+  await fc.assert(
     fc.property(CASES, LEVELS, LEVELS, fc.nat(), ({ copies, drawing }, one, other, seed) => {
       const names = Object.keys(copies);
       const keyspace = { name: 'k', n: drawing.length, copies };

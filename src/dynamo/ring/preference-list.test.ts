@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import {
   anyMembers,
@@ -98,9 +98,9 @@ test('slots with equal lists share them', () => {
   assert.equal(table.lists.length, 3);
 });
 
-test('any topology gives distinct hosts, distinct racks and disjoint fallbacks', () => {
+test('any topology gives distinct hosts, distinct racks and disjoint fallbacks', async () => {
   const n = fc.integer({ min: 1, max: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyMembers, n, fc.nat(), (members, n, seed) => {
       const ring = shuffledRing(members, seed);
       const table = computePreferenceLists(ring, n);
@@ -118,8 +118,8 @@ test('any topology gives distinct hosts, distinct racks and disjoint fallbacks',
   );
 });
 
-test('any topology gives each data center the requested number of replicas', () => {
-  fc.assert(
+test('any topology gives each data center the requested number of replicas', async () => {
+  await fc.assert(
     fc.property(anyMembers, fc.integer({ min: 1, max: 3 }), fc.nat(), (members, most, seed) => {
       const counts: Record<string, number> = {};
       for (const { dataCenter } of members) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { crc16, slotOf } from './slot.ts';
 
 const require = createRequire(import.meta.url);
@@ -44,14 +44,14 @@ test('only the hash tag determines the slot', () => {
 // Keys whose first `{` is directly followed by `}` are excluded. The package cluster-key-slot
 // treats the second `}` of `{}}` as the end of the tag, whereas the specification uses the first
 // and ignores an empty tag.
-test('any key gets the same slot as in a cluster client', () => {
+test('any key gets the same slot as in a cluster client', async () => {
   const braces = fc.constantFrom(0x7b, 0x7d);
   const byte = fc.oneof(braces, fc.integer({ min: 0, max: 255 }));
   const keys = fc
     .array(byte, { maxLength: 40 })
     .map((bytes) => Buffer.from(bytes))
     .filter((key) => key[key.indexOf(0x7b) + 1] !== 0x7d || !key.includes('{'));
-  fc.assert(
+  await fc.assert(
     fc.property(keys, (key) => slotOf(key) === clientSlotOf(key)),
     { numRuns: 5_000 },
   );

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { CommitRecord } from '../../dynamo/protocol/messages/commit-messages.ts';
 import { findOpenRecords, findSettleLimit, type RecordedEntry } from './open-records.ts';
 
@@ -37,7 +37,7 @@ test('a log is settled beyond a record only when its end or its repetition is ap
   equal(findSettleLimit(logOf('A', '', 'A'), 30), 29);
 });
 
-test('trimming changes no open record, however many later entries are lost', () => {
+test('trimming changes no open record, however many later entries are lost', async () => {
   const texts = fc.array(fc.string({ unit: fc.constantFrom(...'ABCabc'), maxLength: 2 }));
   const property = fc.property(texts, fc.nat(100), fc.nat(100), (entries, applied, kept) => {
     const log = logOf(...entries);
@@ -47,5 +47,5 @@ test('trimming changes no open record, however many later entries are lost', () 
     const trimmed = log.filter(({ position }) => position > limit);
     deepEqual(listOpen(trimmed, applied + kept), listOpen(log, applied + kept));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

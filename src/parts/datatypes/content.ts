@@ -139,7 +139,7 @@ function* partsOfStream(collection: Collection, count: number): Generator<Stream
 
 /** Yields all items of a function that returns some items from an id on. */
 function* byId<Item extends { readonly id: StreamId }>(readFrom: (first: StreamId) => Item[]) {
-  for (let first = MIN_ID; first <= MAX_ID; ) {
+  for (let first = MIN_ID; first <= MAX_ID;) {
     const items = readFrom(first);
     yield* items;
     first = (items.at(-1)?.id ?? MAX_ID) + 1n;

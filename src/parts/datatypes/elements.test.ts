@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryPages } from '../../../test/support/datatypes/test-pages.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { Collection } from './collection.ts';
@@ -50,7 +50,7 @@ function open(type: MergeableType, elements: readonly Element[], elementCount = 
 }
 
 for (const type of ['hash', 'set', 'zset'] as const) {
-  test(`a ${type} has exactly the elements from which it was made`, () => {
+  test(`a ${type} has exactly the elements from which it was made`, async () => {
     const pairs = fc.uniqueArray(fc.tuple(NAMES, VALUES[type]), {
       selector: ([name]) => name,
       minLength: 1,
@@ -66,7 +66,7 @@ for (const type of ['hash', 'set', 'zset'] as const) {
       for (const each of elements) deepEqual(elementOf(value, each.name), each.value);
       equal(elementOf(value, bytes('\xff absent')), undefined);
     });
-    fc.assert(property, casesOf(20));
+    await fc.assert(property, casesOf(20));
   });
 }
 

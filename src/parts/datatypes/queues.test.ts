@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryPages, TINY_PAGES } from '../../../test/support/datatypes/test-pages.ts';
 import { checkTrees } from '../../../test/support/datatypes/test-tree-check.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
@@ -23,7 +23,7 @@ function reopen(collection: Collection, pages: MemoryPages): Collection {
   return Collection.open(head, pages, TINY_PAGES);
 }
 
-test('a list behaves like an array', () => {
+test('a list behaves like an array', async () => {
   const end = fc.constantFrom('left', 'right');
   const step = fc.tuple(fc.nat(4), end, fc.nat(40), fc.nat(5));
   const run = fc.property(fc.array(step, { minLength: 10, maxLength: 30 }), (steps) => {
@@ -52,7 +52,7 @@ test('a list behaves like an array', () => {
       deepEqual(new List(collection, LIMITS).range(0, -1).map(String), model);
     }
   });
-  fc.assert(run, casesOf(30));
+  await fc.assert(run, casesOf(30));
 });
 
 test('a stream through which many jobs have passed is as small as at the start', () => {

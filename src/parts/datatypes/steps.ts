@@ -163,7 +163,7 @@ export function* sortInSteps<Item>(
   const left = yield* sortInSteps(items.slice(0, items.length >> 1), compare);
   const right = yield* sortInSteps(items.slice(left.length), compare);
   const merged: Item[] = [];
-  for (let l = 0, r = 0; merged.length < items.length; ) {
+  for (let l = 0, r = 0; merged.length < items.length;) {
     if (merged.length % STEP_ELEMENTS === 0) yield;
     const isLeft = r === right.length || (l < left.length && compare(left[l]!, right[r]!) <= 0);
     merged.push(isLeft ? left[l++]! : right[r++]!);

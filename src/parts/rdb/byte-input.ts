@@ -80,7 +80,7 @@ export class ByteInput {
   *take(length: number): Reading<Buffer> {
     if (this.left >= length) return this.#next(length);
     const pieces: Buffer[] = [];
-    for (let missing = length; missing > 0; ) {
+    for (let missing = length; missing > 0;) {
       while (this.left === 0) yield;
       const piece = this.#next(Math.min(missing, this.left));
       pieces.push(piece);
@@ -90,7 +90,7 @@ export class ByteInput {
   }
 
   *skip(length: number): Reading<void> {
-    for (let missing = length; missing > 0; ) {
+    for (let missing = length; missing > 0;) {
       while (this.left === 0) yield;
       missing -= this.#next(Math.min(missing, this.left)).length;
     }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { TestRedisServer } from '../../../test/differential/test-redis-server.ts';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
@@ -53,13 +53,13 @@ test('module metadata before the value is skipped', () => {
   assert.deepEqual(parseDumpedValue(dump, BYTES_MAX), Buffer.from('hi'));
 });
 
-test('a corrupt dump is rejected', () => {
+test('a corrupt dump is rejected', async () => {
   for (const value of VALUES) {
     const dump = dumpOf(value);
     assert.deepEqual(parseDumpedValue(dump, BYTES_MAX), value);
   }
   const every = mutants(VALUES.map(dumpOf));
-  fc.assert(
+  await fc.assert(
     fc.property(every, (dump) => {
       const value = parseDumpedValue(dump, BYTES_MAX);
       if (typeof value !== 'string') assert.ok(VALUES.some((each) => each.equals(value)));
@@ -68,9 +68,9 @@ test('a corrupt dump is rejected', () => {
   );
 });
 
-test('arbitrary bytes with a valid checksum are parsed or rejected cleanly', () => {
+test('arbitrary bytes with a valid checksum are parsed or rejected cleanly', async () => {
   const anything = fc.uint8Array({ maxLength: 30 }).map((bytes) => Buffer.from(bytes));
-  fc.assert(
+  await fc.assert(
     fc.property(anything, (bytes) => {
       const value = parseDumpedValue(withFooter(Buffer.concat([Buffer.of(0), bytes])), BYTES_MAX);
       assert.ok(value === 'content' || value === 'size' || Buffer.isBuffer(value));

@@ -191,7 +191,7 @@ export function parseDumpedLibraries(
 ): readonly Buffer[] | DumpFault {
   return parseDump(dump, function* (input) {
     const libraries: Buffer[] = [];
-    for (let room = bytesMax; input.left > 0; ) {
+    for (let room = bytesMax; input.left > 0;) {
       if ((yield* input.u8()) !== LIBRARY) return 'content';
       const library = yield* readString(input, room);
       if (library === undefined || libraries.length === LIBRARIES_MAX) return 'size';

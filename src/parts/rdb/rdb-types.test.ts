@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { requires } from '../../../test/support/tools.ts';
@@ -56,7 +56,7 @@ for (const tool of SOURCE_TOOLS) {
         if (dump.length < 5_000) contents.push(dump.subarray(0, -10));
       }
       assert.ok(contents.length >= 6);
-      fc.assert(
+      await fc.assert(
         fc.property(mutants(contents), (bytes) => void parse(withFooter(bytes))),
         casesOf(300),
       );
@@ -128,7 +128,7 @@ test(
       );
     }
     const contents = encodings.map((pieces) => Buffer.concat(pieces));
-    fc.assert(
+    await fc.assert(
       fc.property(mutants(contents), (bytes) => void parse(withFooter(bytes))),
       casesOf(500),
     );
@@ -144,7 +144,7 @@ test('a back-length of 16,383 is read with and without its padding', () => {
   for (const listpack of [padded, short]) assert.deepEqual([...decodeListpack(listpack)], items);
 });
 
-test('a listpack reads back what was written', () => {
+test('a listpack reads back what was written', async () => {
   const length = fc.constantFrom(0, 63, 64, 125, 126, 4_095, 4_096, 16_377, 16_378, 16_379);
   const integer = fc
     .tuple(fc.bigInt(-3n, 3n), fc.nat(63))
@@ -160,5 +160,5 @@ test('a listpack reads back what was written', () => {
     );
     assert.deepEqual([...decodeListpack(encodeListpack(items))], items);
   });
-  fc.assert(property, casesOf(100));
+  await fc.assert(property, casesOf(100));
 });

@@ -198,7 +198,7 @@ function splitValue(field: ScalarField, value: Value): Iterable<Value> {
 function* splitTags({ separator, flags }: ScalarField, text: string): Generator<string> {
   const isCaseSensitive = flags.has('CASESENSITIVE');
   if (separator === '') return yield normalize(text, isCaseSensitive);
-  for (let from = 0; from <= text.length; ) {
+  for (let from = 0; from <= text.length;) {
     const separatorAt = text.indexOf(separator, from);
     let to = separatorAt < 0 ? text.length : separatorAt;
     const next = to + 1;

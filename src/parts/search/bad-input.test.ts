@@ -2,7 +2,7 @@
 
 import { equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { SearchFixture, toBlob, toHash, toWords } from '../../../test/support/search-fixture.ts';
 import { finish } from '../datatypes/steps.ts';
@@ -124,7 +124,7 @@ test('deep, huge and costly queries are refused', () => {
   throws(() => fixture.search(`"${'echo '.repeat(200)}"`), /too costly/);
 });
 
-test('any query with any options gives results or an error', () => {
+test('any query with any options gives results or an error', async () => {
   const fixture = createFixture();
   const query = joinPieces(
     `cats cats the ca* *at* w'c?t*' w'[ "cats,chase" "" ' " \\ ( ) (cat|dog) | - ~ * % : ; { } [ ]
@@ -145,7 +145,7 @@ test('any query with any options gives results or an error', () => {
     joinPieces('0 1 1 -90 inf km mi', fc.constant(' ')).map((words) => `GEOFILTER at 1 ${words}`),
   );
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       query,
       suffix,
@@ -161,7 +161,7 @@ test('any query with any options gives results or an error', () => {
   ok(accepted > 200, `${accepted} queries were valid`);
 });
 
-test('any definition gives an index or an error', () => {
+test('any definition gives an index or an error', async () => {
   const pieces = joinPieces(
     'ON JSON PREFIX STOPWORDS SCORE SCHEMA AS TEXT TAG TAG NUMERIC GEO VECTOR FLAT DIM WEIGHT ' +
       'SEPARATOR SORTABLE NOINDEX t t n $.t $..[ 0 1 2 99999999999',
@@ -169,7 +169,7 @@ test('any definition gives an index or an error', () => {
   );
   const starts = fc.constantFrom('', 'SCHEMA t TEXT', 'ON JSON SCHEMA $.t TAG', 'SCHEMA n');
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(starts, pieces, (start, words) => {
       const documents = { a: toHash({ t: 'text', n: 1 }) };
       if (isAccepted(() => new SearchFixture(`${start} ${words}`, documents))) accepted += 1;
@@ -179,7 +179,7 @@ test('any definition gives an index or an error', () => {
   ok(accepted > 50, `${accepted} definitions were valid`);
 });
 
-test('a damaged chunk is refused, or gives an index that works', () => {
+test('a damaged chunk is refused, or gives an index that works', async () => {
   const fixture = createFixture();
   const { definition } = fixture.index;
   const request = fixture.parse(
@@ -187,7 +187,7 @@ test('a damaged chunk is refused, or gives an index that works', () => {
     'SORTBY t DIALECT 2 PARAMS 2 v',
     toBlob(1, 1),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(mutants([...fixture.index.save()]), (chunk) => {
       const index = new SearchIndex(definition);
       readOrExpectedError(() => finish(index.load(chunk)), ['BAD_BYTES']);

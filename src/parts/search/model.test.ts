@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SearchFixture, toBlob, toHash, toJson } from '../../../test/support/search-fixture.ts';
 import { finish } from '../datatypes/steps.ts';
 import { SearchIndex } from './search-index.ts';
@@ -204,10 +204,10 @@ function rank(items: readonly [string, Item][], toNumber: (item: Item) => number
     .map(([name]) => name);
 }
 
-test('queries return what a scan of a model finds', () => {
+test('queries return what a scan of a model finds', async () => {
   let selectiveQueries = 0;
   const operations = fc.array(operation, { minLength: 60, maxLength: 120 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.boolean(), operations, (isJson, steps) => {
       const fixture = createFixture(isJson);
       const model = new Map<string, Item>();
@@ -246,14 +246,14 @@ test('queries return what a scan of a model finds', () => {
   ok(selectiveQueries > 200, `${selectiveQueries} queries selected a part of the documents`);
 });
 
-test('a circle has the places that a scan finds, also at the poles and the antimeridian', () => {
+test('a circle has the places of a scan, also at the poles and the antimeridian', async () => {
   const fixture = new SearchFixture('SCHEMA places GEO');
-  const places = fc.sample(place, 600);
+  const places = await fc.sample(place, { numRuns: 600 });
   for (const [at, each] of places.entries()) fixture.put(`k${at}`, toHash({ places: `${each}` }));
   // With so many other documents, even the largest circle is searched by its cells.
   for (let at = 0; at < 1_000; at++) fixture.put(`other${at}`, toHash({ name: 'no place' }));
   let selectiveQueries = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(circle, ({ text, matches }) => {
       const { length } = places.filter((each) => matches({ places: [each] }));
       equal(fixture.search(text, 'LIMIT 0 0').total, length, text);

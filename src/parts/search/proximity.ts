@@ -53,7 +53,7 @@ export function occurWithin(lists: readonly Positions[], slop: number): boolean 
 /** Returns the distance between the nearest occurrences of two words. */
 export function findLeastDistance(one: Positions, other: Positions): number {
   let least = Number.POSITIVE_INFINITY;
-  for (let at = 0, otherAt = 0; at < one.length && otherAt < other.length; ) {
+  for (let at = 0, otherAt = 0; at < one.length && otherAt < other.length;) {
     const difference = one[at]! - other[otherAt]!;
     least = Math.min(least, Math.abs(difference));
     if (difference < 0) at += 1;

@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SearchFixture, toBlob, toHash, toJson } from '../../../test/support/search-fixture.ts';
 import { finish } from '../datatypes/steps.ts';
 import { DocumentStore } from './document-store.ts';
@@ -38,7 +38,7 @@ for (const [schema, toSource] of [
   });
 }
 
-test('after any changes, an index holds what it would hold for the last version alone', () => {
+test('after changes, an index holds what it would hold for the last version alone', async () => {
   const definition =
     'ON JSON SCORE_FIELD $.score SCHEMA $.text TEXT INDEXMISSING $.tag TAG ' +
     '$.rank NUMERIC NOINDEX $.at GEO $.vector VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2';
@@ -55,7 +55,7 @@ test('after any changes, an index holds what it would hold for the last version 
   const change = fc.constantFrom(
     ...choices.flatMap(([name, values]) => values.map((value) => ({ [name]: value }))),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 20, maxLength: 40 }), (changes) => {
       const changed = new SearchFixture(definition);
       const document = {};

@@ -8,7 +8,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expectCode, mutants, withFixedChecksum } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import {
@@ -255,7 +255,7 @@ for (const wasClosed of [true, false]) {
       const others = [...base.files.values()];
       return mutants([original, original, original, ...others]).map((bytes) => ({ name, bytes }));
     });
-    const property = fc.asyncProperty(one, async ({ name, bytes }) => {
+    const property = fc.property(one, async ({ name, bytes }) => {
       counts[await check(base, name, bytes)] += 1;
     });
     await fc.assert(property, casesOf(150));
@@ -267,7 +267,7 @@ for (const wasClosed of [true, false]) {
       const sealed = sealedMutant(name, base.files.get(name) as Buffer);
       return sealed.map((bytes) => ({ name, bytes }));
     });
-    const property = fc.asyncProperty(one, ({ name, bytes }) => checkSurvives(base, name, bytes));
+    const property = fc.property(one, ({ name, bytes }) => checkSurvives(base, name, bytes));
     await fc.assert(property, casesOf(100));
   });
 }

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { EVERYTHING } from '../../../test/support/storage/test-engine.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { keyAt } from './compaction/key-region.ts';
@@ -50,7 +50,7 @@ function lastOf(history: readonly Drop[], keyspace: number, slot: number): numbe
   return own.at(-1)?.sequence ?? 0;
 }
 
-test("the map returns each slot's last drop, however the map was built", () => {
+test("the map returns each slot's last drop, however the map was built", async () => {
   const property = fc.property(histories, fc.nat(12), (history, cut) => {
     const map = NO_DROPS.with(history.slice(0, cut)).with(history.slice(cut));
     const again = NO_DROPS.with(map.drops());
@@ -75,7 +75,7 @@ test("the map returns each slot's last drop, however the map was built", () => {
       );
     }
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test('a map is immutable', () => {

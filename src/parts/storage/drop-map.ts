@@ -193,7 +193,7 @@ export class DropMap {
  */
 function firstEndingAfter(runs: readonly DroppedRange[], slotIndex: number): number {
   let low = 0;
-  for (let high = runs.length; low < high; ) {
+  for (let high = runs.length; low < high;) {
     const middle = (low + high) >>> 1;
     if ((runs[middle] as DroppedRange).to <= slotIndex) low = middle + 1;
     else high = middle;

@@ -266,7 +266,7 @@ test('a scan portion skips many dropped keys, but only up to a limit', async () 
   await server.settle(engine.write([...changes, put('last', 'x', 16_000)]).durable);
   await server.settle(engine.drop(slots(0, 10_000)).durable);
   const counts: number[] = [];
-  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined; ) {
+  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined;) {
     const portion: ScanPortion = await server.settle(
       Promise.resolve(engine.scan(range, { entriesMax: 100_000, bytesMax: 1e9 })),
     );

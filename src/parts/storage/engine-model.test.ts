@@ -297,7 +297,7 @@ class Run {
       copiesLazily: this.#random.chance(0.5),
     };
     const entries: Entry[] = [];
-    for (let range: ScanRange | undefined = whole; range !== undefined; ) {
+    for (let range: ScanRange | undefined = whole; range !== undefined;) {
       const portion: ScanPortion = await this.#settled(reader.scan(range, limits));
       ok(portion.entries.length <= limits.entriesMax);
       notDeepEqual(portion.next, range, 'a portion makes progress');

@@ -35,7 +35,7 @@ function limitsFor(prefix: string, entriesMax = 1_000): ScanLimits {
 }
 
 async function* listPortions(reader: Reader, limits: ScanLimits) {
-  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined; ) {
+  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined;) {
     const portion: ScanPortion = await reader.scan(range, limits);
     notDeepEqual(portion.next, range);
     yield portion.entries;
@@ -161,7 +161,7 @@ class Run {
     const random = this.#random;
     const prefix = keyOf(random.between(0, 3_200)).slice(0, random.pick([0, 4, 6, 7, 7, 8, 9]));
     const limits = limitsFor(prefix, random.pick(prefix.length < 7 ? [90, 400] : [1, 4, 30]));
-    for (let range: ScanRange | undefined = EVERYTHING; range !== undefined; ) {
+    for (let range: ScanRange | undefined = EVERYTHING; range !== undefined;) {
       const { entries, next }: ScanPortion = await this.#readPortion(range, limits);
       const end = next === undefined ? '~' : nameStart(next);
       const start = nameStart(range);

@@ -64,7 +64,7 @@ async function openCounted(server: TestServer, options: EngineOptions = {}) {
 
 async function scanMarks(reader: Reader, marks: number | undefined): Promise<Entry[]> {
   const entries: Entry[] = [];
-  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined; ) {
+  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined;) {
     const portion = await reader.scan(range, { entriesMax: 50, bytesMax: 1e9, marks });
     entries.push(...portion.entries);
     range = portion.next;

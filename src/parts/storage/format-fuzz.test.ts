@@ -4,7 +4,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -360,8 +360,8 @@ for (const { name, samples, codes, read } of PARSERS) {
     for (const sample of samples) read(sample);
   });
 
-  test(`${name}: mutated input is parsed or rejected`, () => {
-    fc.assert(
+  test(`${name}: mutated input is parsed or rejected`, async () => {
+    await fc.assert(
       fc.property(mutants(samples), (bytes) => {
         readOrExpectedError(() => read(bytes), codes);
       }),

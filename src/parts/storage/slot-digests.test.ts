@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -26,28 +26,32 @@ const changes = fc.array(
   fc.tuple(fc.constantFrom(0, 7), fc.constantFrom(0, 1, 16_383), word, word),
 );
 
-test('digests are independent of the order of changes, and survive a round trip', () => {
-  const check = fc.property(changes, fc.infiniteStream(fc.nat()), (changes, rng) => {
-    const folded = (order: typeof changes) => {
-      const digests = new SlotDigests();
-      for (const [keyspace, slot, high, low] of order) {
-        digests.fold(place(keyspace, slot), high, low);
+test('digests are independent of the order of changes, and survive a round trip', async () => {
+  const check = fc.property(
+    changes,
+    fc.iterator(fc.nat(), { minLength: Infinity }),
+    (changes, rng) => {
+      const folded = (order: typeof changes) => {
+        const digests = new SlotDigests();
+        for (const [keyspace, slot, high, low] of order) {
+          digests.fold(place(keyspace, slot), high, low);
+        }
+        return digests;
+      };
+      const shuffled = changes
+        .map((change) => ({ change, at: rng.next().value as number }))
+        .sort((a, b) => a.at - b.at)
+        .map(({ change }) => change);
+      const digests = folded(changes);
+      const others = [folded(shuffled), SlotDigests.readFrom(new ByteReader(bytesOf(digests)))];
+      for (const other of others) {
+        for (const [keyspace, slot] of changes) {
+          deepEqual(at(other, keyspace, slot), at(digests, keyspace, slot));
+        }
       }
-      return digests;
-    };
-    const shuffled = changes
-      .map((change) => ({ change, at: rng.next().value }))
-      .sort((a, b) => a.at - b.at)
-      .map(({ change }) => change);
-    const digests = folded(changes);
-    const others = [folded(shuffled), SlotDigests.readFrom(new ByteReader(bytesOf(digests)))];
-    for (const other of others) {
-      for (const [keyspace, slot] of changes) {
-        deepEqual(at(other, keyspace, slot), at(digests, keyspace, slot));
-      }
-    }
-  });
-  fc.assert(check, { numRuns: 200 });
+    },
+  );
+  await fc.assert(check, { numRuns: 200 });
 });
 
 test('folding in a digest twice cancels it, and clearing a slot resets its digest', () => {

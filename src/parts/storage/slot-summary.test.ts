@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -21,7 +21,7 @@ const keyspaces = fc.constantFrom(0, 1, 255);
 const slots = fc.oneof(fc.constantFrom(0, 1, 16_383), fc.nat(16_383));
 const growths = fc.constantFrom<Growth>(-1, 0, 1, 1, 1);
 
-test('counts are sums of growth, and a sealed summary restores them', () => {
+test('counts are sums of growth, and a sealed summary restores them', async () => {
   const steps = fc.array(fc.tuple(keyspaces, slots, growths), { maxLength: 300 });
   const property = fc.property(steps, (steps) => {
     const summary = new Summary();
@@ -46,7 +46,7 @@ test('counts are sums of growth, and a sealed summary restores them', () => {
     equal(sealed.liveKeys, total);
     deepEqual(back.sealed(), sealed);
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test('16,384 slots of up to 127 keys take 32 KiB, and empty counts take one byte', () => {

@@ -68,7 +68,7 @@ function streamKeys(args: readonly Buffer[]): readonly Buffer[] {
 
 /** Returns the index of an option of XREAD or XREADGROUP, unless an earlier option is invalid. */
 function findStreamOption(args: readonly Buffer[], name: string): number | undefined {
-  for (let at = 1; at < args.length; ) {
+  for (let at = 1; at < args.length;) {
     const option = (args[at] as Buffer).toString('latin1', 0, 8).toLowerCase();
     if (option === name) return at;
     at += STREAM_OPTION_WORDS.get(option) ?? args.length;

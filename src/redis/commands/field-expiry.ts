@@ -81,7 +81,7 @@ interface Syntax {
 /** Parses options, among which `FIELDS numfields …` may stand anywhere. Returns its words. */
 function parseFields({ args }: Call, syntax: Syntax): readonly Buffer[] {
   let words: readonly Buffer[] | undefined;
-  for (let at = syntax.from; at < args.length; ) {
+  for (let at = syntax.from; at < args.length;) {
     const option = optionOf(args[at]);
     if (option !== 'fields') {
       at += syntax.parseOption(option, at) ?? failUnknown(args[at] as Buffer);

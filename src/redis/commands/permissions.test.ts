@@ -21,7 +21,7 @@ test('a subscriber that loses its permission is disconnected', async () => {
     await access.setUser('ann', open);
     const socket = connect(server.info.port, '127.0.0.1');
     socket.write(`HELLO 3 AUTH ann x\r\n${begin}\r\nGET k\r\nECHO heard\r\n`);
-    for (let heard = ''; !heard.includes('heard'); ) heard += (await once(socket, 'data'))[0];
+    for (let heard = ''; !heard.includes('heard');) heard += (await once(socket, 'data'))[0];
     await access.setUser('ann', ['+ping']);
     assert.equal(server.info.connectionCount(), 1, `${begin}: other changes keep it open`);
     await (lost === 'user' ? access.deleteUsers(['ann']) : access.setUser('ann', lost));

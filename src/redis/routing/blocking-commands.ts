@@ -89,7 +89,7 @@ async function awaitKeys(
     try {
       const waiting = { ...call, args: args.length > 0 ? args : call.args };
       const totalMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
-      for (let leftMs = totalMs; leftMs > 0 && ending === undefined; ) {
+      for (let leftMs = totalMs; leftMs > 0 && ending === undefined;) {
         const limitMs = Math.min(leftMs, intervalMs);
         isInterrupted = server.databases.isClosed(session.keyspace);
         if (isInterrupted) await server.databases.suspend(session);

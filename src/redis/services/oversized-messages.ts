@@ -80,7 +80,7 @@ export class OversizedMessages {
     }
     try {
       const message = Buffer.allocUnsafe(length);
-      for (let offset = 0; offset < length; ) {
+      for (let offset = 0; offset < length;) {
         const request = FETCH_PART.encode({ id, offset });
         const part = await servers.request(node, request, PART_TIMEOUT_MS);
         if (part === undefined || part.length === 0) throwUnavailable();

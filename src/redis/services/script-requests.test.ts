@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { callLink } from '../../../test/support/server/test-peer-call.ts';
@@ -39,7 +39,7 @@ it('a node fetches a script from a peer, and a flush removes it on all nodes', a
   assert.deepEqual([here.known.find(sha), there.known.find(sha)], [undefined, undefined]);
 });
 
-it('a malformed request is rejected', () => {
+it('a malformed request is rejected', async () => {
   const w = new ByteWriter();
   w.u8(16);
   w.bytes(Buffer.from(sha));
@@ -49,7 +49,7 @@ it('a malformed request is rejected', () => {
       ['BAD_BYTES'],
     );
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });
 
 it('large scripts are fetched in several responses that each fit into a frame', async () => {

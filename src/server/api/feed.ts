@@ -82,12 +82,7 @@ export interface CursorLine {
 }
 
 export type ChangeLine =
-  | ResetLine
-  | StringLine
-  | KeyLine
-  | CollectionLine
-  | DeletedLine
-  | CursorLine;
+  ResetLine | StringLine | KeyLine | CollectionLine | DeletedLine | CursorLine;
 
 export const ConsumerStatus = Type.Object({
   name: text(),

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import { NodeDiskFile } from '../../base/host/disk/node-disk-file.ts';
 import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
@@ -61,7 +61,7 @@ test('bytes leave in order, however pushes, shifts and file operations interleav
   const steps = fc.constantFrom(1, 900, 40_000, 65_536, 'shift', 'shift', 'shift', 'wait', 'wait');
   const pushed: Buffer[] = [];
   const taken: Buffer[] = [];
-  for (const step of fc.sample(steps, { numRuns: 2_000, seed: 1 })) {
+  for (const step of await fc.sample(steps, { numRuns: 2_000, seed: 1 })) {
     if (step === 'wait') await nextTick();
     else if (step === 'shift') taken.push(spool.shift() ?? Buffer.alloc(0));
     else {

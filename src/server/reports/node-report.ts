@@ -13,9 +13,6 @@ import type { summarizeLookups } from './samples.ts';
 /** The history may spend this share of the time on counting keys. */
 const COUNTING_SHARE_MAX = 1 / 200;
 
-/** Node.js 22.18 reports only the time of the whole process. */
-const cpuUsage = process.threadCpuUsage ?? process.cpuUsage;
-
 /** Counts the keys of this node. A count visits every slot, so an idle node does not repeat it. */
 export class KeyCounter {
   readonly #view: Pick<ProcessView, 'store'>;
@@ -35,12 +32,12 @@ export class KeyCounter {
     const state = `${engine.logBytesWritten} ${owners} ${numbers}`;
     const mayExpire = this.#counts.some(({ expiring }) => expiring > 0);
     if (state === this.#state && !mayExpire) return this.#counts;
-    const before = cpuUsage();
+    const before = process.threadCpuUsage();
     this.#counts = store.keyFigures().keyspaces.map(({ number, keys, storedKeys, expiring }) => {
       return { name: nameKeyspace(this.#view, number), keys, storedKeys, expiring: expiring.keys };
     });
     this.#state = state;
-    const { user, system } = cpuUsage(before);
+    const { user, system } = process.threadCpuUsage(before);
     this.#nextEstimateMs = performance.now() + (user + system) / 1_000 / COUNTING_SHARE_MAX;
     return this.#counts;
   }

@@ -2,7 +2,7 @@ import { strict as assert } from 'node:assert';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expectInternalError } from '../../../test/support/internal-errors/internal-errors.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestGate } from '../../../test/support/server/test-store.ts';
@@ -576,7 +576,7 @@ describe('RespServer protects itself', () => {
       fc.constantFrom('*1\r\n', '*3\r\n', '$4\r\nPING\r\n', 'SET a 1\r\n', 'DBSIZE\r\n', '"'),
       fc.uint8Array({ maxLength: 40 }).map((bytes) => Buffer.from(bytes).toString('latin1')),
     );
-    for (const parts of fc.sample(fc.array(part, { maxLength: 20 }), 200)) {
+    for (const parts of await fc.sample(fc.array(part, { maxLength: 20 }), { numRuns: 200 })) {
       const raw = new RawClient(server);
       for (const each of parts) raw.send(each);
       raw.socket.end();

@@ -4,7 +4,6 @@ import { type Agent, type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { badOption, ERROR_CODES, KvorumError, messageOf } from '../../base/errors.ts';
 import { errnoOf } from '../../base/host/disk/node-disk-file.ts';
-import { checkCertificateHost } from '../../base/host/network/certificate-host.ts';
 import { adviseOnTlsFault, NOT_TLS, tlsFault } from '../../base/tls-fault.ts';
 import { type Login, parseLogin } from '../client/node-url.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
@@ -249,8 +248,7 @@ async function chooseTransport(call: NodeRequest, login: Login | undefined) {
   if (protocol === 'http:') return { send: request, url, agent: agent ?? false };
   const { request: send } = await import('node:https');
   if (agent !== undefined) return { send, url, agent };
-  const trust = call.tls ?? (await tlsFor(call.url));
-  const tls = { ...trust, checkServerIdentity: checkCertificateHost };
+  const tls = call.tls ?? (await tlsFor(call.url));
   return { send, url, agent: false, ...(tls as object) };
 }
 

@@ -3,7 +3,6 @@
 // node.
 
 import { Agent } from 'node:http';
-import { checkCertificateHost } from '../../base/host/network/certificate-host.ts';
 import { parseLogin } from '../client/node-url.ts';
 import { loginFrom } from './login.ts';
 import { openHttpTunnel, originOf, protocolOf, tlsFor } from './node-urls.ts';
@@ -32,7 +31,7 @@ export class ReusedConnections {
     if (protocolOf(url) === 'redis') return this.#createTunnelAgent(url);
     if (url.protocol === 'http:') return new Agent(AGENT_OPTIONS);
     const { Agent: TlsAgent } = await import('node:https');
-    const tls = { ...(await tlsFor(url)), checkServerIdentity: checkCertificateHost };
+    const tls = await tlsFor(url);
     return new TlsAgent({ ...AGENT_OPTIONS, ...(tls as object) });
   }
 

@@ -5,7 +5,6 @@ import { request as httpRequest, type RequestOptions } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { messageOf } from '../../base/errors.ts';
 import { loadInputFile } from '../../base/host/input-files.ts';
-import { checkCertificateHost } from '../../base/host/network/certificate-host.ts';
 import { scalingFailed } from './machine-driver.ts';
 
 const CALL_MS_MAX = 10_000;
@@ -48,7 +47,6 @@ export async function callJson(call: JsonCall): Promise<JsonResponse> {
       ...(token !== undefined && { authorization: `Bearer ${token.trim()}` }),
     },
     agent: false,
-    checkServerIdentity: checkCertificateHost,
     signal: AbortSignal.any([call.signal, timeout]),
     ...(ca !== undefined && { ca }),
   };

@@ -7,7 +7,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { splitPage } from './change-feed.ts';
 import { type ChangesOptions, connect } from './kvorum-client.ts';
 import { ReplyParser } from './reply-parser.ts';
@@ -57,7 +57,7 @@ test('a waiting feed ends with its signal, and with the client', async (t) => {
 
 test('a page gives the same lines wherever it is cut into chunks', async () => {
   const page = `${RESET}${KEY}${KEY}${cursorLine(1)}`;
-  const property = fc.asyncProperty(fc.array(fc.nat(page.length)), async (offsets) => {
+  const property = fc.property(fc.array(fc.nat(page.length)), async (offsets) => {
     const cuts = [0, ...offsets.sort((a, b) => a - b)];
     const chunks = cuts.map((cut, index) => page.slice(cut, cuts[index + 1]));
     const parts = await Array.fromAsync(splitPage(Readable.from(chunks)));

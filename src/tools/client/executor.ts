@@ -40,17 +40,6 @@ export function isScript(words: readonly Word[]): boolean {
   return /^(eval|fcall)/i.test(String(words[0]));
 }
 
-/** Returns a promise with its functions, as Promise.withResolvers() of Node.js 22 does. */
-export function createDeferred<T>() {
-  let resolve!: (value: T) => void;
-  let reject!: (reason: unknown) => void;
-  const promise = new Promise<T>((onValue, onError) => {
-    resolve = onValue;
-    reject = onError;
-  });
-  return { promise, resolve, reject };
-}
-
 /** Resolves after this time, or as soon as one of the signals is aborted. */
 export function pause(ms: number, ...signals: (AbortSignal | undefined)[]): Promise<void> {
   return new Promise((resolve) => {

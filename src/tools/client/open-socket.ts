@@ -7,7 +7,6 @@
 import { connect as connectSocket, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { KvorumError, messageOf } from '../../base/errors.ts';
-import { checkCertificateHost } from '../../base/host/network/certificate-host.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
 import { adviseOnTlsFault, tlsFault } from '../../base/tls-fault.ts';
 
@@ -113,7 +112,7 @@ function tlsOptionsFor(host: string, { ca, cert, key }: TlsTrust) {
   // An intermediate authority is trusted without its root.
   const trust = { ca: ca && Buffer.from(ca), allowPartialTrustChain: ca !== undefined };
   const servername = isIP(host) === 0 ? host : undefined;
-  return { ...own, ...trust, servername, checkServerIdentity: checkCertificateHost };
+  return { ...own, ...trust, servername };
 }
 
 export function connectionError(address: Address, cause: Error): KvorumError {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { hasCode } from '../../base/errors.ts';
 import { ReplyError, ReplyParser, type RespValue } from './reply-parser.ts';
 
@@ -125,7 +125,7 @@ test('the word of an error reply is its code', () => {
   equal(new ReplyError('MOVED 1 127.0.0.1:7001').word, 'MOVED');
 });
 
-test('replies with repeated receipts parse as they would alone, in any chunks', () => {
+test('replies with repeated receipts parse as they would alone, in any chunks', async () => {
   const bulk = (text: string) => `$${text.length}\r\n${text}\r\n`;
   const reply = fc
     .tuple(fc.nat(99), fc.nat(3), fc.nat(11), fc.integer({ min: 4, max: 6 }))
@@ -154,5 +154,5 @@ test('replies with repeated receipts parse as they would alone, in any chunks', 
       each.flatMap((text) => read(text)),
     );
   });
-  fc.assert(check);
+  await fc.assert(check);
 });

@@ -103,7 +103,7 @@ export class StreamHandle<T> extends CodecHandle<T> {
   async *scan(): AsyncGenerator<StreamEntry<T>, void> {
     await this.refuseInTransaction('scan');
     let page = await this.range({ count: PAGE_ENTRIES });
-    for (; page.length === PAGE_ENTRIES; ) {
+    for (; page.length === PAGE_ENTRIES;) {
       yield* page;
       page = await this.range({ from: `(${page.at(-1)?.id}`, count: PAGE_ENTRIES });
     }

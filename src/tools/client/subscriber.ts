@@ -6,7 +6,7 @@ import { badOption, KvorumError } from '../../base/errors.ts';
 import { checkText, rejectUnknownOptions } from './argument-checks.ts';
 import { abortable, type Cluster } from './cluster.ts';
 import { type Codec, checkCodec } from './codecs.ts';
-import { createDeferred, pause } from './executor.ts';
+import { pause } from './executor.ts';
 import { failureOf, isPermanent } from './failure.ts';
 import type { CancelSignal } from './kv-reply.ts';
 import type { Lease } from './node-pool.ts';
@@ -59,7 +59,7 @@ class MessageQueue<T> implements Subscription<T> {
   /** The oldest messages in reverse order, because removing from the end of an array is cheap. */
   #outgoing: ChannelMessage<Buffer>[] = [];
   #bytes = 0;
-  #changed: ReturnType<typeof createDeferred<void>> | undefined;
+  #changed: PromiseWithResolvers<void> | undefined;
   #ending: Promise<void> | undefined;
   #failure: unknown;
 
@@ -98,7 +98,7 @@ class MessageQueue<T> implements Subscription<T> {
       if (message !== undefined) return { done: false, value: this.#decode(message) };
       if (this.#failure !== undefined) throw this.#failure;
       if (this.#ending !== undefined) return { done: true, value: undefined };
-      this.#changed ??= createDeferred();
+      this.#changed ??= Promise.withResolvers();
       await this.#changed.promise;
     }
   }

@@ -9,14 +9,7 @@ import { abortable, type Cluster } from './cluster.ts';
 import { checkTransactionsAllowed, sendTransaction } from './cluster-executor.ts';
 import { Commands } from './commands.ts';
 import { ContentionError, conflictError } from './contention-error.ts';
-import {
-  ATTEMPTS_MAX,
-  backOff,
-  createDeferred,
-  type Executor,
-  type Operation,
-  type Word,
-} from './executor.ts';
+import { ATTEMPTS_MAX, backOff, type Executor, type Operation, type Word } from './executor.ts';
 import { type Failure, failureOf, failureOfConnection, mayRetry } from './failure.ts';
 import type { CancelSignal } from './kv-reply.ts';
 import type { Lease } from './node-pool.ts';
@@ -54,7 +47,7 @@ class QueueExecutor implements Executor {
   key: Buffer | undefined;
   /** The errors of operations that could not be queued. */
   readonly errors: unknown[] = [];
-  readonly #result = createDeferred<readonly RespValue[]>();
+  readonly #result = Promise.withResolvers<readonly RespValue[]>();
   #isSealed = false;
 
   constructor() {

@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Redis } from 'ioredis';
 import { TestRedisServer } from '../../../test/differential/test-redis-server.ts';
 import { TestConnection } from '../../../test/support/server/test-connection.ts';
@@ -83,7 +83,7 @@ for (const tool of ['redis7', 'redis8', 'valkey9'] as const) {
     const sendAcl = (line: string) => client.call('ACL', ...toWords(line));
 
     const rules = fc.array(fc.constantFrom(...RULES), { minLength: 3, maxLength: 12, size: 'max' });
-    const changes = fc.sample(rules, { numRuns: 60, seed: 1 }).flatMap((words, index) => {
+    const changes = (await fc.sample(rules, { numRuns: 60, seed: 1 })).flatMap((words, index) => {
       const name = Buffer.from(`à${index}`);
       return words.map((rule) => client.call('ACL', 'SETUSER', name, Buffer.from(rule, 'latin1')));
     });
@@ -178,7 +178,7 @@ test('a password file without exactly one password is refused', () => {
 test('any line is either refused or read back unchanged from the cluster', async () => {
   const piece = fc.constantFrom(...RULES, ...'() ~%&|+-#!\xa0\t\v\0', ' ', ' ', ' (', ') ', 'db=');
   await fc.assert(
-    fc.asyncProperty(fc.array(piece), async (pieces) => {
+    fc.property(fc.array(piece), async (pieces) => {
       const users = await parse(`user u ${pieces.join('')}`).catch((error) => {
         ok(error instanceof KvorumError && error.code === 'BAD_OPTION', error);
         return [];

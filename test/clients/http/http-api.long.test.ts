@@ -339,7 +339,7 @@ test('the HTTP API', async (t) => {
     for (const key of wanted) await api.put(`siblings/keys/${key}`, 'x');
     const listKeys = async (query: string) => {
       const listed: { key: string; slot: number }[] = [];
-      for (let cursor: string | null = ''; cursor !== null; ) {
+      for (let cursor: string | null = ''; cursor !== null;) {
         const from: string = cursor === '' ? '' : `&cursor=${cursor}`;
         const page = JSON.parse(
           (await api.request(`siblings/keys?${query}${from}`, { node: 1 })).text,

@@ -43,7 +43,7 @@ test('a node behind nginx', { ...requires('nginx'), timeout: 300_000 }, async (t
   ok(body);
   const events = body.pipeThrough(new TextDecoderStream()).getReader();
   const receive = async (wanted: string) => {
-    for (let text = ''; !text.includes(wanted); ) {
+    for (let text = ''; !text.includes(wanted);) {
       const { done, value } = await events.read();
       ok(!done, `the stream has ended before ${wanted}`);
       text += value;

@@ -52,7 +52,7 @@ async function sendUntilServed(
   commands: readonly Command[],
   expected: Buffer | undefined,
 ): Promise<void> {
-  for (let pending = commands; pending.length > 0; ) {
+  for (let pending = commands; pending.length > 0;) {
     const replies = await connection.sendBatch(pending);
     for (const reply of replies) {
       if (reply instanceof ReplyError) ok(TRANSIENT.test(reply.text), reply.text);

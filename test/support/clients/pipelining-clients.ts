@@ -120,7 +120,7 @@ export function useRedisPy(reads: 'primaries' | 'replicas'): ConnectClient {
     return {
       async send(groups) {
         child.stdin.write(`${JSON.stringify(groups.flat())}\n`);
-        return JSON.parse((await lines.next()).value) as string[];
+        return JSON.parse((await lines.next()).value as string) as string[];
       },
       close: () => child.kill(),
     };

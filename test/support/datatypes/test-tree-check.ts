@@ -16,7 +16,7 @@ export function checkTrees(head: Buffer, read: (page: PageNumber) => Buffer): Se
     assert.equal(countOf(node), count, 'a node has as many elements as its parent states');
     if (isLeaf(node)) return 0;
     const heights = new Set<number>();
-    for (const cell = new Cell(node); cell.nextChild(); ) {
+    for (const cell = new Cell(node); cell.nextChild();) {
       assert.ok(cell.page < nextPage && !used.has(cell.page), `page ${cell.page} is used once`);
       used.add(cell.page);
       const child = read(cell.page);

@@ -3,7 +3,7 @@
 // and must not allocate memory based on an unchecked length.
 
 import { ok } from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { assert } from '../../../src/base/assert.ts';
 import { crc32 } from '../../../src/base/checksum.ts';
 import { type ErrorCode, hasCode } from '../../../src/base/errors.ts';

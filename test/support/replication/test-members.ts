@@ -1,6 +1,6 @@
 // Topologies for the tests of this folder: drawn by hand, or random.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type NodeId, SLOT_COUNT } from '../../../src/base/ids.ts';
 import { createSeededRng } from '../../../src/dynamo/ring/quota.ts';
 import type { Member, Ring } from '../../../src/dynamo/ring/ring.ts';

@@ -151,7 +151,7 @@ export class TransferScenario {
 
   async entries({ engine }: Side, marks?: number): Promise<Entry[]> {
     const entries: Entry[] = [];
-    for (let range: ScanRange | undefined = WHOLE_KEYSPACE; range !== undefined; ) {
+    for (let range: ScanRange | undefined = WHOLE_KEYSPACE; range !== undefined;) {
       const limits = { entriesMax: 1_000, bytesMax: 2 ** 24, marks };
       const portion: ScanPortion = await this.world.settle(engine.scan(range, limits));
       entries.push(...portion.entries.map((each) => ({ ...each, value: Buffer.from(each.value) })));

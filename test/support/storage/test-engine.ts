@@ -105,7 +105,7 @@ export async function textAt(reader: Reader, key: string, slot = 7): Promise<str
 
 export async function scanAll(reader: Reader, entriesMax = 1000): Promise<Entry[]> {
   const entries: Entry[] = [];
-  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined; ) {
+  for (let range: ScanRange | undefined = EVERYTHING; range !== undefined;) {
     const portion = await reader.scan(range, { entriesMax, bytesMax: 1e9 });
     entries.push(...portion.entries);
     range = portion.next;

@@ -1,6 +1,6 @@
 // Random keys of all types and sizes, as the lines of an export.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { COLLECTION_TYPES, type CollectionType } from '../../../src/base/data-types.ts';
 import {
   BATCH_LIMITS,
@@ -107,7 +107,7 @@ export interface RandomKeysOptions {
   readonly hasLargeCollections: boolean;
 }
 
-export function generateLines(options: RandomKeysOptions): string[] {
+export async function generateLines(options: RandomKeysOptions): Promise<string[]> {
   const { count, keyspace, seed } = options;
   const largeTypes = options.hasLargeCollections ? COLLECTION_TYPES : [];
   const example = fc.record({
@@ -118,7 +118,8 @@ export function generateLines(options: RandomKeysOptions): string[] {
     length: fc.constantFrom(...LENGTHS),
     expiresAt: EXPIRY,
   });
-  return fc.sample(example, { seed, numRuns: count }).flatMap((each, index) => {
+  const examples = await fc.sample(example, { seed, numRuns: count });
+  return examples.flatMap((each, index) => {
     const key = Buffer.from(`${each.prefix}${index}`, 'latin1');
     const type = largeTypes[index] ?? each.type;
     if (type === 'string') return formatEntryLine({ keyspace, key, values: each.values });

@@ -148,7 +148,7 @@ test('a new score costs pages and runs in proportion to the depth of the trees',
     await world.runFor(20);
     let pages = 0;
     for (const { result } of entries.calls) {
-      for (const items = new ItemReader(0 as KeyspaceNumber, result!.items); items.next(); ) {
+      for (const items = new ItemReader(0 as KeyspaceNumber, result!.items); items.next();) {
         pages += Number(isPageSpan(items.key));
       }
     }

@@ -35,7 +35,7 @@ for (const increment of ['INCR k', 'HINCRBY k field 1']) {
     await s.send('n1', ...words);
     let isMoving = true;
     const writers = ['n1', 'n1'].map(async (name) => {
-      for (const client = s.cluster.connect(name); isMoving; ) await client.send(...words);
+      for (const client = s.cluster.connect(name); isMoving;) await client.send(...words);
     });
     const writeCopy = async () => {
       const script = "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call(unpack(ARGV))";

@@ -235,7 +235,7 @@ test('clients that use WATCH in both data centers lose no update', async () => {
   const sim = await start(5);
   const increment = async (node: string) => {
     const client = sim.cluster.connect(node);
-    for (let count = 0; count < 5; ) {
+    for (let count = 0; count < 5;) {
       await client.send('WATCH', 'h');
       const value = Number(await client.send('HGET', 'h', 'n'));
       const replies = await client.sendTogether([

@@ -88,7 +88,7 @@ function removeIfPossible(path: string): void {
 }
 
 function lockDatabase(path: string): DatabaseSync | undefined {
-  // An import would also load SQLite on the job thread, where Node.js 22 warns about it.
+  // An import would also load SQLite on the job thread, which does not need it.
   const sqlite = process.getBuiltinModule('node:sqlite');
   const database = new sqlite.DatabaseSync(path);
   try {

@@ -75,7 +75,7 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
   append(bytes: Buffer): Promise<void> {
     noteTraffic(bytes.length);
     return this.#serialize(async () => {
-      for (let done = 0; done < bytes.length; ) {
+      for (let done = 0; done < bytes.length;) {
         const left = bytes.length - done;
         const { bytesWritten } = await this.#handle.write(bytes, done, left, this.#size);
         done += bytesWritten;

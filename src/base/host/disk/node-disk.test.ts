@@ -106,12 +106,13 @@ test('errno determines the error code', () => {
 const NO_INODES = { files: 0, ffree: 0 };
 
 test('free inodes are reported if the file system counts them', () => {
-  equal(spaceOf({ blocks: 9, bavail: 9, bsize: 512, files: 64, ffree: 0 }).freeInodes, 0);
+  equal(
+    spaceOf({ blocks: 9, bavail: 9, bsize: 512, frsize: 512, files: 64, ffree: 0 }).freeInodes,
+    0,
+  );
 });
 
 test('space is counted in file system blocks, not in the optimal read size', () => {
   const virtiofs = { blocks: 1_000, bavail: 250, bsize: 1_048_576, frsize: 4_096, ...NO_INODES };
   deepEqual(spaceOf(virtiofs), { freeBytes: 1_024_000, totalBytes: 4_096_000 });
-  const withoutFrsize = { blocks: 1_000, bavail: 250, bsize: 4_096, ...NO_INODES };
-  deepEqual(spaceOf(withoutFrsize), { freeBytes: 1_024_000, totalBytes: 4_096_000 });
 });

@@ -77,11 +77,10 @@ export async function openExistingNodeDisk(directory: string): Promise<Disk> {
 
 /**
  * Computes the disk space. Block counts are in units of `frsize`. `bsize` is the optimal read size:
- * the same on most file systems, but 256 times as much on virtiofs. Older versions of Node.js have
- * only `bsize`.
+ * the same on most file systems, but 256 times as much on virtiofs.
  */
 export function spaceOf(stats: Omit<StatsFs, 'bfree' | 'type'>): DiskSpace {
-  const { bavail, blocks, bsize, ffree, files, frsize = bsize } = stats;
+  const { bavail, blocks, ffree, files, frsize } = stats;
   const space = { freeBytes: bavail * frsize, totalBytes: blocks * frsize };
   // A file system that allocates inodes on demand, such as btrfs, reports none.
   return files > 0 ? { ...space, freeInodes: ffree } : space;

@@ -5,9 +5,9 @@
 // clients may trust further authorities, or verify nothing.
 
 import type { X509Certificate } from 'node:crypto';
+import { checkServerIdentity } from 'node:tls';
 import { escapeControls } from '../../byte-text.ts';
 import type { KvorumError } from '../../errors.ts';
-import { checkCertificateHost } from './certificate-host.ts';
 import { verifyCertificate } from './certificate-trust.ts';
 import { type Credentials, findUsageFault, type TlsPaths, tlsFileError } from './tls-files.ts';
 
@@ -49,7 +49,7 @@ export function findHostMismatch(
   host: string | undefined,
 ): string | undefined {
   if (host === undefined) return undefined;
-  if (checkCertificateHost(host, certificate.toLegacyObject()) === undefined) return undefined;
+  if (checkServerIdentity(host, certificate.toLegacyObject()) === undefined) return undefined;
   const names = escapeControls(certificate.subjectAltName ?? certificate.subject ?? 'no name');
   return `is for ${names}, not for the address ${host}`;
 }

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -22,10 +22,10 @@ function readAll(chunks: readonly Buffer[]): Buffer[] {
   return frames;
 }
 
-test('frames survive any chunking of the stream', () => {
+test('frames survive any chunking of the stream', async () => {
   const payloads = fc.array(fc.uint8Array({ maxLength: 3000 }), { maxLength: 20 });
   const chunkSizes = fc.array(fc.integer({ min: 1, max: 4000 }), { minLength: 1, maxLength: 50 });
-  fc.assert(
+  await fc.assert(
     fc.property(payloads, chunkSizes, (frames, sizes) => {
       const writer = new FrameWriter(16);
       for (const frame of frames) writer.write(frame);
@@ -61,7 +61,7 @@ test('a frame with a flipped bit is never accepted', () => {
   }
 });
 
-test('a mutated stream gives frames that were sent, or BAD_BYTES', () => {
+test('a mutated stream gives frames that were sent, or BAD_BYTES', async () => {
   const sent = ['', 'a', 'one and another', 'v'.repeat(3000)].map((text) => Buffer.from(text));
   const stream = Buffer.concat(sent.map((payload) => frameOf(payload)));
   const texts = new Set(sent.map(String));
@@ -78,17 +78,17 @@ test('a mutated stream gives frames that were sent, or BAD_BYTES', () => {
       for (const frame of received) ok(texts.has(frame));
     },
   );
-  fc.assert(property, casesOf(2_000));
+  await fc.assert(property, casesOf(2_000));
 });
 
-test('a mutated preamble is parsed or rejected', () => {
+test('a mutated preamble is parsed or rejected', async () => {
   const samples = ['10.0.0.1:9001', '[::1]:1'].map((text) =>
     preambleOf(text as Address).subarray(8),
   );
   const property = fc.property(mutants(samples), (bytes) => {
     readOrExpectedError(() => readPreamble(bytes), ['BAD_BYTES', 'BAD_OPTION']);
   });
-  fc.assert(property, casesOf(2_000));
+  await fc.assert(property, casesOf(2_000));
 });
 
 test('an oversized frame is rejected by its header, and never sent', () => {

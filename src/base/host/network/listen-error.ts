@@ -6,11 +6,7 @@ import { errnoOf } from '../disk/node-disk-file.ts';
 import { RAISE_LIMIT_FIX } from '../open-file-limit.ts';
 
 export type ListenFlag =
-  | '--listen'
-  | '--http'
-  | '--peer'
-  | '--metrics-listen'
-  | `--${'sentinel' | 'replica'}-port`;
+  '--listen' | '--http' | '--peer' | '--metrics-listen' | `--${'sentinel' | 'replica'}-port`;
 
 /** Returns PORT_IN_USE, IO_ERROR or BAD_OPTION. `flag` is the option that sets the address. */
 export function listenError(address: Address, flag: ListenFlag, cause: unknown): KvorumError {

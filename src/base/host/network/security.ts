@@ -13,6 +13,7 @@
 import type { Server, Socket } from 'node:net';
 import {
   type ConnectionOptions,
+  checkServerIdentity,
   createSecureContext,
   type SecureContext,
   TLSSocket,
@@ -23,7 +24,6 @@ import { tlsFault } from '../../tls-fault.ts';
 import type { Clock, Log } from '../host.ts';
 import { LiveFiles } from '../live-files.ts';
 import { findHostMismatch } from './certificate-defects.ts';
-import { checkCertificateHost } from './certificate-host.ts';
 import { CertificateRenewal } from './certificate-renewal.ts';
 import { type RetiredSecrets, readSecrets, type Secrets } from './cluster-secrets.ts';
 import { CONNECTING_CLIENTS_MAX, type ConnectionBudget } from './connection-budget.ts';
@@ -274,7 +274,6 @@ export class NodeSecurity implements PeerSecurity {
     return {
       secureContext: this.#context,
       rejectUnauthorized: isChecked,
-      checkServerIdentity: checkCertificateHost,
     };
   }
 
@@ -283,7 +282,7 @@ export class NodeSecurity implements PeerSecurity {
     const fault = findCertificateFault(socket);
     if (fault !== undefined) return fault;
     const certificate = (socket as TLSSocket).getPeerCertificate();
-    return checkCertificateHost(splitAddress(caller).host, certificate)?.message;
+    return checkServerIdentity(splitAddress(caller).host, certificate)?.message;
   }
 
   close(): void {

@@ -159,12 +159,12 @@ class BatchBuilder {
     if (slot !== this.#slot) this.#endSlot();
     this.#slot = slot;
     if (kind === 'saved-items') {
-      for (const items = new ItemReader(this.#order.keyspace.number, body); items.next(); ) {
+      for (const items = new ItemReader(this.#order.keyspace.number, body); items.next();) {
         if (!isPageSpan(items.key)) yield this.#addSaved(items.key.view(), items.value);
       }
       return;
     }
-    for (const r = new ByteReader(body); r.left > 0; ) {
+    for (const r = new ByteReader(body); r.left > 0;) {
       yield kind === 'chunk' ? this.#addChunk(readChunk(r)) : this.#addEntry(readEntry(r));
     }
   }

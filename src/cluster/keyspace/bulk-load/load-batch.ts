@@ -164,7 +164,7 @@ export class BatchWriter {
 /** Yields sections whose bodies are views of the batch. Throws BAD_BYTES. */
 export function* readSections(batch: Buffer): Generator<Section, void> {
   let lastSlot = 0;
-  for (const r = new ByteReader(batch); r.left > 0; ) {
+  for (const r = new ByteReader(batch); r.left > 0;) {
     const slot = readSlot(r);
     if (slot < lastSlot) throw badBytes(`a batch has slot ${slot} after slot ${lastSlot}`);
     lastSlot = slot;

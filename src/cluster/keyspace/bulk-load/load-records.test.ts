@@ -1,6 +1,6 @@
 import { deepEqual, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { RecordsReader, RecordsWriter } from './load-records.ts';
@@ -17,7 +17,7 @@ function writeSlots(slots: readonly (readonly string[])[], memoryBytes = 0) {
   return writer.finish();
 }
 
-test('records are read in the order of a table, also if they have outgrown their memory', () => {
+test('records are read in the order of a table, also if they outgrow their memory', async () => {
   const anyKeys = fc.uniqueArray(fc.string({ maxLength: 3 }));
   const anySlots = fc.array(
     fc.oneof(
@@ -40,7 +40,7 @@ test('records are read in the order of a table, also if they have outgrown their
     const ends = { first: expected[0]?.slice(0, 2), last: expected.at(-1)?.slice(0, 2) };
     deepEqual(records?.outline, records && { count: expected.length, ...ends });
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('a repeated key is refused, whether or not the keys arrive in order', () => {

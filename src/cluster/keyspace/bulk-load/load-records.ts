@@ -182,7 +182,7 @@ export class RecordsReader {
 
   readValues(): ChunkValue[] {
     const values: ChunkValue[] = [];
-    for (const r = new ByteReader(this.#bytes, this.#valuesAt); r.at < this.end; ) {
+    for (const r = new ByteReader(this.#bytes, this.#valuesAt); r.at < this.end;) {
       const isCollection = r.u8() === 1 || undefined;
       values.push({ isCollection, expiresAt: r.varint(), value: r.bytes() });
     }

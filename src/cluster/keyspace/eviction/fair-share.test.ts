@@ -1,6 +1,6 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { allowance } from './fair-share.ts';
 
 const usage = (slots: number, bytes: number, volatileBytes = 0) => {
@@ -20,9 +20,9 @@ test('keys that may not be evicted take room from the other nodes', () => {
   equal(allowance(limit, usage(8192, 900, 100), [usage(8192, 600, 600)]), 800);
 });
 
-test('the nodes together keep the limit, or all data if that is less', () => {
+test('the nodes together keep the limit, or all data if that is less', async () => {
   const sizes = fc.array(fc.nat(1_000), { minLength: 4, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(sizes, (bytes) => {
       const all = bytes.map((each, at) => usage([8192, 4096, 2048, 2048][at]!, each));
       const kept = all.map((own, at) => {

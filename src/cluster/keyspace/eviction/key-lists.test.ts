@@ -1,14 +1,14 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Slot } from '../../../base/ids.ts';
 import { KeyLists, KeyMetadata } from './key-lists.ts';
 
 const SLOT = 7 as Slot;
 
-test('a list is complete or dropped, and stays within its budget', () => {
+test('a list is complete or dropped, and stays within its budget', async () => {
   const changes = fc.array(fc.tuple(fc.nat(40), fc.nat(3)), { maxLength: 200, size: 'max' });
-  fc.assert(
+  await fc.assert(
     fc.property(changes, fc.integer({ min: 300, max: 3_000 }), (steps, bytesMax) => {
       const budget = { usedBytes: 0, bytesMax };
       const [lists, model, facts] = [new KeyLists(budget), new Map(), new KeyMetadata()];

@@ -120,7 +120,7 @@ export class KeyLists {
     const { buffer } = list;
     const facts = this.#facts;
     let kept = 0;
-    for (let at = 0; at < list.length; ) {
+    for (let at = 0; at < list.length;) {
       facts.key.pointAt(buffer, at + KEY_AT, buffer.readUInt16LE(at + LENGTH_AT));
       facts.hash = buffer.readUInt32LE(at);
       facts.bytes = buffer.readUInt32LE(at + BYTES_AT);

@@ -393,7 +393,7 @@ export class LimitedKeys {
     const nowMs = this.#context.clock.monotonicMs();
     const table = this.recordsAccesses ? this.#dependencies.table() : undefined;
     const victims: Candidate[] = [];
-    for (let left = excessBytes; left > 0 && victims.length < BATCH_KEYS; ) {
+    for (let left = excessBytes; left > 0 && victims.length < BATCH_KEYS;) {
       const victim = this.#candidates.pop();
       if (victim === undefined) break;
       const idleMs = table?.lookUp(victim.hash, nowMs)?.idleMs ?? Number.POSITIVE_INFINITY;

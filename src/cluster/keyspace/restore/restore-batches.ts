@@ -97,7 +97,7 @@ export async function restoreMany(
   const saved = new PlainObject();
   const put = new FastPathValue();
   let hasLoaded = false;
-  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+  for (const reader = new ItemReader(keyspace, items); reader.next();) {
     const { index, key, value } = reader;
     let found = copies.peek(key);
     if (copies.isOnDisk && !hasLoaded) {
@@ -120,7 +120,7 @@ export async function restoreMany(
 
 async function loadKeys(local: LocalRequests, keyspace: KeyspaceNumber, items: Buffer) {
   const loads = [];
-  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+  for (const reader = new ItemReader(keyspace, items); reader.next();) {
     const loading = local.load(reader.key);
     if (loading !== undefined) loads.push(loading);
   }

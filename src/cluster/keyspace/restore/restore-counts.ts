@@ -108,7 +108,7 @@ export function countSavedKeys(parts: Buffer, known: KnownOutcome): RestoreCount
   const count = (key: Buffer, state: SavedState) => {
     if (match?.matches(key) ?? true) countOutcome(counts, state === 'live' ? outcome : state);
   };
-  for (const reader = new ByteReader(parts); reader.left > 0; ) {
+  for (const reader = new ByteReader(parts); reader.left > 0;) {
     const { isChunk, items } = readPart(reader);
     if (isChunk) {
       const chunk = readChunk(new ByteReader(items));

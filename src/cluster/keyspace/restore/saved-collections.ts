@@ -62,7 +62,7 @@ export interface SavedSlot {
  * Whether encoded items have pages of collections. The restorer accepts other items as they are.
  */
 export function hasPages(items: Buffer): boolean {
-  for (const reader = new ItemReader(ANY_KEYSPACE, items); reader.next(); ) {
+  for (const reader = new ItemReader(ANY_KEYSPACE, items); reader.next();) {
     if (isPageSpan(reader.key)) return true;
   }
   return false;

@@ -27,7 +27,7 @@ export function* listSavedValues({ isChunk, items }: SlotPart): Generator<SavedV
     return;
   }
   const plain = new PlainObject();
-  for (const reader = new ItemReader(ANY_KEYSPACE, items); reader.next(); ) {
+  for (const reader = new ItemReader(ANY_KEYSPACE, items); reader.next();) {
     const { key, value } = reader;
     // In a delta, an empty object removes its key.
     if (value.length === 0 || isPageSpan(key)) continue;

@@ -95,9 +95,9 @@ export function refuseDamagedKey(key: Buffer): never {
 
 function pagedHeadsIn(keyspace: KeyspaceNumber, parts: Buffer) {
   const heads: { readonly partAt: number; readonly start: Buffer }[] = [];
-  for (const r = new ByteReader(parts); r.left > 0; ) {
+  for (const r = new ByteReader(parts); r.left > 0;) {
     const partAt = r.at;
-    for (const items = new ItemReader(keyspace, readPart(r).items); items.next(); ) {
+    for (const items = new ItemReader(keyspace, readPart(r).items); items.next();) {
       const { siblings } = decodeObject(items.value.view());
       if (!siblings.some((sibling) => idOf(sibling) !== NO_PAGES)) continue;
       heads.push({ partAt, start: encodeCursor({ key: items.key.view(), token: 0, unread: [] }) });

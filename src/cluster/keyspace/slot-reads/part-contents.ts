@@ -28,7 +28,7 @@ export function* readCopies(keyspace: KeyspaceNumber, parts: Buffer): Generator<
   while (reader.left > 0) {
     const part = readPart(reader);
     if (part.isChunk) continue;
-    for (const items = new ItemReader(keyspace, part.items); items.next(); ) {
+    for (const items = new ItemReader(keyspace, part.items); items.next();) {
       if (!isPageSpan(items.key)) yield { key: items.key.view(), object: items.value.view() };
     }
   }
@@ -51,13 +51,13 @@ export function* readContents(
   parts: Buffer,
   nowMs: number,
 ): Generator<Chunk | InlineKey, void> {
-  for (const r = new ByteReader(parts); r.left > 0; ) {
+  for (const r = new ByteReader(parts); r.left > 0;) {
     const { isChunk, items } = readPart(r);
     if (isChunk) {
       yield readChunk(new ByteReader(items));
       continue;
     }
-    for (const item = new ItemReader(keyspace, items); item.next(); ) {
+    for (const item = new ItemReader(keyspace, items); item.next();) {
       if (isPageSpan(item.key)) continue;
       const values = liveSiblings(decodeObject(item.value.view()), nowMs);
       const [newest] = values;

@@ -66,7 +66,7 @@ test('a stale replica with megabytes of purged keys does not resurrect them', as
       copies.readPortion({ keyspace, slots: [slot], from }),
       60_000,
     );
-    for (const reader = new ByteReader(portion.parts); reader.left > 0; ) {
+    for (const reader = new ByteReader(portion.parts); reader.left > 0;) {
       const { isLast, items } = readPart(reader);
       ends.push(isLast);
       const keys = new ItemReader(keyspace, items);

@@ -221,7 +221,7 @@ export class QuorumCopies {
    * would be requested forever.
    */
   async #mergedCopies(range: SourceRange): Promise<Copies> {
-    for (let { start } = range; ; ) {
+    for (let { start } = range; ;) {
       const copies = await this.#mergedPortion({ ...range, start });
       if (copies.items.length > 0 || copies.next === undefined) return copies;
       start = copies.next;

@@ -25,7 +25,7 @@ const BATCH_BYTES = 512 * 1024;
 /** Returns views of the bytes. Throws BAD_BYTES. */
 export function decodeItems(bytes: Buffer): SlotItem[] {
   const items: SlotItem[] = [];
-  for (const reader = new ItemReader(ANY_KEYSPACE, bytes); reader.next(); ) {
+  for (const reader = new ItemReader(ANY_KEYSPACE, bytes); reader.next();) {
     items.push({ slot: reader.key.slot, key: reader.key.view(), object: reader.value.view() });
   }
   return items;

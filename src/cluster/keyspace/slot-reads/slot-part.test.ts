@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
@@ -30,9 +30,9 @@ test('a slot part survives an encoding round trip', () => {
   }
 });
 
-test('corrupt bytes are rejected or decode to another valid part', () => {
+test('corrupt bytes are rejected or decode to another valid part', async () => {
   const samples = [encoded(WHOLE), encoded(CONTINUED)];
-  fc.assert(
+  await fc.assert(
     fc.property(mutants(samples), (bytes) => {
       const part = readOrExpectedError(() => readPart(new ByteReader(bytes)), ['BAD_BYTES']);
       if (part !== undefined) deepEqual(readPart(new ByteReader(encoded(part))), part);

@@ -1,18 +1,18 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expectCode, mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { NO_DIGEST } from '../slot-reads/slot-part.ts';
 import { BACKUP_CURSOR, BACKUP_PORTION, BACKUP_PORTION_REQUEST } from './backup-messages.ts';
 
-function checkBody<Body>(
+async function checkBody<Body>(
   codec: { encode(body: Body): Buffer; decode(bytes: Buffer): Body },
   body: NoInfer<Body>,
 ) {
   deepEqual(codec.decode(codec.encode(body)), body);
-  fc.assert(
+  await fc.assert(
     fc.property(mutants([codec.encode(body)]), (bytes) => {
       try {
         codec.decode(bytes);
@@ -23,7 +23,7 @@ function checkBody<Body>(
   );
 }
 
-test('the bodies read back unchanged, and damaged bodies get BAD_BYTES', () => {
+test('the bodies read back unchanged, and damaged bodies get BAD_BYTES', async () => {
   const slot = 7 as Slot;
   const after = Buffer.from('key');
   const source = { members: [0, 2, 300], isMerged: true };
@@ -33,13 +33,16 @@ test('the bodies read back unchanged, and damaged bodies get BAD_BYTES', () => {
     sources: [source, undefined, { ...source, isMerged: false }, { ...source }],
   };
   const part = { slot, after, isLast: true, keys: 3, digest: NO_DIGEST, items: after };
-  checkBody(BACKUP_CURSOR, base);
-  checkBody(BACKUP_PORTION_REQUEST, {
+  await checkBody(BACKUP_CURSOR, base);
+  await checkBody(BACKUP_PORTION_REQUEST, {
     base,
     slots: SlotSet.of([slot]),
     resume: { after, isDelta: true },
   });
-  checkBody(BACKUP_PORTION, { parts: [{ part, isDelta: true, source }], next: { slot, after } });
+  await checkBody(BACKUP_PORTION, {
+    parts: [{ part, isDelta: true, source }],
+    next: { slot, after },
+  });
 });
 
 test('the chunks of a portion have its bytes, and do not copy large items', () => {

@@ -110,7 +110,7 @@ class PortionReader {
   async read(): Promise<BackupPortion> {
     const parts = this.#parts;
     let first = this.#slots.findFrom(0 as Slot);
-    for (let ranges = 0; first !== undefined; ) {
+    for (let ranges = 0; first !== undefined;) {
       const range = this.#planRange(first, ranges === 0 ? this.#request.resume : undefined);
       if (this.#bytes >= PORTION_BYTES || ranges === RANGES_PER_PORTION)
         return { parts, next: range.from };

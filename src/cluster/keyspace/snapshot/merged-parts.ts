@@ -22,10 +22,10 @@ export interface MergeSetting {
 export async function withMergedValues(parts: Buffer, setting: MergeSetting): Promise<Buffer> {
   const keyspace = setting.keyspace.number;
   const w = new ByteWriter(parts.length);
-  for (const r = new ByteReader(parts); r.left > 0; ) {
+  for (const r = new ByteReader(parts); r.left > 0;) {
     const part = readPart(r);
     const items = BatchItems.take();
-    for (const item = new ItemReader(keyspace, part.items); item.next(); ) {
+    for (const item = new ItemReader(keyspace, part.items); item.next();) {
       const at = { keyspace, slot: part.slot, key: item.key.view() };
       const object = await mergeObject(at, item.value.view(), setting);
       const from = items.begin(item.key, object.length);

@@ -32,7 +32,7 @@ export async function assembleStrings(
 ): Promise<CopiesPortion> {
   const w = new ByteWriter(parts.length);
   let assembledBytes = 0;
-  for (const r = new ByteReader(parts); r.left > 0; ) {
+  for (const r = new ByteReader(parts); r.left > 0;) {
     const part = readPart(r);
     const items = decodeItems(part.items);
     for (const [index, { key, object, slot }] of items.entries()) {

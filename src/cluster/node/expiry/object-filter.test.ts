@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { actorOf } from '../../../dynamo/causality/dot.ts';
@@ -40,7 +40,7 @@ function spanOf(bytes: Buffer): ByteSpan {
   return span;
 }
 
-test('the filter on encoded bytes matches stripExpired() on objects', () => {
+test('the filter on encoded bytes matches stripExpired() on objects', async () => {
   const property = fc.property(objects, times, (object, horizonMs) => {
     const bytes = encodeObject(object);
     equal(OBJECT_FILTER.expiryOf(KEYSPACE, spanOf(bytes)), firstStrippableMs(object));
@@ -48,7 +48,7 @@ test('the filter on encoded bytes matches stripExpired() on objects', () => {
     deepEqual(OBJECT_FILTER.strip(KEYSPACE, bytes, horizonMs), stripped);
     equal(OBJECT_FILTER.expiryOf(HINTS_KEYSPACE, spanOf(bytes)), NEVER);
   });
-  fc.assert(property, { numRuns: 400 });
+  await fc.assert(property, { numRuns: 400 });
 });
 
 test('a collection is marked by its own expiry and by those of its fields', () => {
@@ -71,12 +71,12 @@ test('a collection is marked by its own expiry and by those of its fields', () =
   }
 });
 
-test('a corrupt object never makes the filter throw or grow a value', () => {
+test('a corrupt object never makes the filter throw or grow a value', async () => {
   const property = fc.property(objects, fc.nat(40), fc.nat(255), (object, at, byte) => {
     const bytes = encodeObject(object);
     bytes[at % bytes.length] = byte;
     const { length } = OBJECT_FILTER.strip(KEYSPACE, bytes, Number.MAX_SAFE_INTEGER);
     equal(length <= bytes.length, true);
   });
-  fc.assert(property, { numRuns: 400 });
+  await fc.assert(property, { numRuns: 400 });
 });

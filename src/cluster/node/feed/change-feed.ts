@@ -58,8 +58,7 @@ export interface FeedRead extends FeedReader {
 }
 
 export type FeedEvent =
-  | StepEvent
-  | { readonly kind: 'cursor'; readonly cursor: string; readonly isCaughtUp: boolean };
+  StepEvent | { readonly kind: 'cursor'; readonly cursor: string; readonly isCaughtUp: boolean };
 
 export interface PositionEvent {
   readonly kind: 'position';

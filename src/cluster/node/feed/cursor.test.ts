@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -34,7 +34,7 @@ test('a cursor is parsed as it was formatted', () => {
   deepEqual(parseCursor(formatCursor(CURSOR)), CURSOR);
 });
 
-test('a damaged cursor is rejected with BAD_OPTION', () => {
+test('a damaged cursor is rejected with BAD_OPTION', async () => {
   const intact = Buffer.from(formatCursor(CURSOR), 'base64url');
   const isRejected = fc.property(mutants([intact]), (bytes) => {
     const parsed = readOrExpectedError(
@@ -43,5 +43,5 @@ test('a damaged cursor is rejected with BAD_OPTION', () => {
     );
     equal(parsed !== undefined, bytes.equals(intact));
   });
-  fc.assert(isRejected, casesOf(2_000));
+  await fc.assert(isRejected, casesOf(2_000));
 });

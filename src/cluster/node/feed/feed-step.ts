@@ -206,7 +206,7 @@ export async function* readStates(
   const { number } = findKeyspace(context.map.topology.served, String(selection.database));
   const participants = new Participants(context, number, { isUrgent: true });
   const options = { hasDeletes: true, pace: new CollectionPace([], 0) };
-  for (let unread = keys.map(toChangedKey); unread.length > 0; ) {
+  for (let unread = keys.map(toChangedKey); unread.length > 0;) {
     const stop = yield* emit(new KeyEvents(participants, selection, options), unread);
     unread = stop === undefined ? [] : unread.slice(unread.indexOf(stop) + 1);
   }
@@ -220,7 +220,7 @@ async function* emit(
 ): AsyncGenerator<KeyEvent, ChangedKey | undefined> {
   // On a busy node, each further round trip would keep the clients of an urgent reader waiting.
   const firstCount = events.participants.mayHurry ? LISTED_KEYS_MAX : FIRST_READ_KEYS;
-  for (let done = 0, count = firstCount; done < keys.length; ) {
+  for (let done = 0, count = firstCount; done < keys.length;) {
     const states = await readMonotonically(events.participants, keys.slice(done, done + count));
     for (const index of states.keys()) {
       for await (const event of events.of(states, index)) {

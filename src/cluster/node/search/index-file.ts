@@ -174,7 +174,7 @@ async function* readRecords(file: DiskFile): AsyncGenerator<FileRecord> {
   if (!SIGNATURE.equals(await file.read(0, SIGNATURE.length))) {
     throw badBytes('the file has another format');
   }
-  for (let at = SIGNATURE.length; at + FRONT_BYTES <= file.size(); ) {
+  for (let at = SIGNATURE.length; at + FRONT_BYTES <= file.size();) {
     const front = new ByteReader(await file.read(at, FRONT_BYTES));
     const kind = front.u8();
     const checkedBytes = FRONT_BYTES + front.u32();
@@ -200,7 +200,7 @@ function* encodeExpiries({ fieldExpiries }: IndexedDocuments): Generator<Buffer>
 }
 
 function decodeExpiries(content: Buffer, into: IndexedDocuments): void {
-  for (const r = new ByteReader(content); r.left > 0; ) {
+  for (const r = new ByteReader(content); r.left > 0;) {
     into.setFieldExpiry(r.bytes().toString('latin1'), r.varint());
   }
 }

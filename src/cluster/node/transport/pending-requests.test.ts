@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { COPIES_MAX } from '../../../dynamo/protocol/keyspace.ts';
 import { PendingRequests } from './pending-requests.ts';
@@ -67,7 +67,7 @@ test('a request has at least one member and at most one for each bit', () => {
   throws(() => table.open([], REQUEST, 0));
 });
 
-test('the table behaves like a map of sets', () => {
+test('the table behaves like a map of sets', async () => {
   const step = fc.record({ members: fc.uniqueArray(fc.nat(5), { minLength: 1 }), old: fc.nat() });
   const property = fc.property(fc.array(step, { maxLength: 400 }), (steps) => {
     const table = new PendingRequests(3);
@@ -87,5 +87,5 @@ test('the table behaves like a map of sets', () => {
     deepEqual(new Set(table.list().map(({ id }) => id)), new Set(model.keys()));
     equal(table.size, model.size);
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../../../base/ids.ts';
@@ -286,13 +286,13 @@ test('a response outlives the buffer of its frame', () => {
   deepEqual(part, a);
 });
 
-test('a damaged request is refused, and a damaged response counts as missing', () => {
+test('a damaged request is refused, and a damaged response counts as missing', async () => {
   equal(WATCH_WRITES.decodeResponse(Buffer.of(0)), undefined);
   for (const { call, requestBytes, responseBytes } of Object.values(SAMPLES)) {
     const property = fc.property(mutants([requestBytes, responseBytes]), (bytes) => {
       readOrExpectedError(() => call.decode(bytes), ['BAD_BYTES']);
       call.decodeResponse(bytes);
     });
-    fc.assert(property, casesOf(100));
+    await fc.assert(property, casesOf(100));
   }
 });

@@ -1,6 +1,6 @@
 import { equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { ServerLink } from '../../../cluster/node/server-link.ts';
 import { TopicCall } from './topic-call.ts';
@@ -32,8 +32,8 @@ test('the TypeError of a function is passed on', () => {
   throws(() => respond('["join",7]'), TypeError);
 });
 
-test('a damaged request is refused, or gets a result or an empty response', () => {
-  fc.assert(
+test('a damaged request is refused, or gets a result or an empty response', async () => {
+  await fc.assert(
     fc.property(mutants([Buffer.from('["show",["a","b"]]')]), (bytes) => {
       const response = readOrExpectedError(() => respond(bytes), ['BAD_BYTES']) ?? '';
       ok(response === '' || typeof JSON.parse(response) === 'string');

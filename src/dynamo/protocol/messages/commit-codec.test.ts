@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -97,12 +97,12 @@ function testCodec<T>(name: string, codec: Codec<T>, samples: readonly NoInfer<T
     }
   });
 
-  test(`fuzz: damaged ${name} are refused, or can be passed on unchanged`, () => {
+  test(`fuzz: damaged ${name} are refused, or can be passed on unchanged`, async () => {
     const property = fc.property(mutants(encoded), (bytes) => {
       const value = readOrExpectedError(() => decodeWith(codec, bytes), ['BAD_BYTES']);
       if (value !== undefined) deepEqual(decodeWith(codec, encodeWith(codec, value)), value);
     });
-    fc.assert(property, casesOf(500));
+    await fc.assert(property, casesOf(500));
   });
 }
 

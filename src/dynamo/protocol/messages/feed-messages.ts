@@ -18,12 +18,7 @@ import {
 } from '../field-codec.ts';
 
 export type FeedRequest =
-  | ListChanges
-  | ListPrefixes
-  | ReadStates
-  | StoreStates
-  | ShareProgress
-  | ListRemovals;
+  ListChanges | ListPrefixes | ReadStates | StoreStates | ShareProgress | ListRemovals;
 export type FeedReply = ListedChanges | States | StoredStates | SharedProgress | ListedRemovals;
 
 export function isFeedRequest(request: { readonly kind: string }): request is FeedRequest {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { ByteSpan, ByteWriter } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
@@ -51,7 +51,7 @@ function readEntries(entries: Buffer): string[] {
   return found;
 }
 
-test('forwarded requests round-trip, and malformed bytes are rejected', () => {
+test('forwarded requests round-trip, and malformed bytes are rejected', async () => {
   const [items, key, value] = [new BatchItems(), new KeySpan(), new FastPathValue()];
   key.pointAt(Buffer.from('k'));
   addGetItem(items, key);
@@ -62,10 +62,10 @@ test('forwarded requests round-trip, and malformed bytes are rejected', () => {
   deepEqual(readRequests(items.view()), ['get,k,,', 'put,k,,0', `put,k,v,${2 ** 45}`]);
   const read = (bytes: Buffer) =>
     void readOrExpectedError(() => readRequests(bytes), ['BAD_BYTES']);
-  fc.assert(fc.property(mutants([items.view()]), read), FUZZ);
+  await fc.assert(fc.property(mutants([items.view()]), read), FUZZ);
 });
 
-test('results decode to outcomes unless corrected, and malformed bytes are rejected', () => {
+test('results decode to outcomes unless corrected, and malformed bytes are rejected', async () => {
   const kinds = (corrected: number[]) => decode(RESULTS, corrected).map((each) => each?.kind);
   deepEqual(kinds([]), [undefined, 'missing', 'found', 'ok']);
   deepEqual(kinds([2]), [undefined, 'missing', undefined, 'ok']);
@@ -74,15 +74,15 @@ test('results decode to outcomes unless corrected, and malformed bytes are rejec
     undefined,
   );
   const read = (bytes: Buffer) => void readOrExpectedError(() => decode(bytes), ['BAD_BYTES']);
-  fc.assert(fc.property(mutants([RESULTS]), read), FUZZ);
+  await fc.assert(fc.property(mutants([RESULTS]), read), FUZZ);
 });
 
-test('remote-read entries round-trip, and malformed bytes are rejected', () => {
+test('remote-read entries round-trip, and malformed bytes are rejected', async () => {
   const [w, content] = [new ByteWriter(), new ByteSpan()];
   writeEntry(w, 300, 0, content);
   content.pointAt(Buffer.from('object'));
   writeEntry(w, 0, 3, content);
   deepEqual(readEntries(w.view()), ['300,0,', '0,3,object']);
   const read = (bytes: Buffer) => void readOrExpectedError(() => readEntries(bytes), ['BAD_BYTES']);
-  fc.assert(fc.property(mutants([w.copy()]), read), FUZZ);
+  await fc.assert(fc.property(mutants([w.copy()]), read), FUZZ);
 });

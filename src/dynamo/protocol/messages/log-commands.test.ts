@@ -1,6 +1,6 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -104,13 +104,13 @@ test('the results inside a log entry have no entry ranges', () => {
   deepEqual(bytesWith(entries), bytesWith(undefined));
 });
 
-test('mutated commands and results decode or throw BAD_BYTES', () => {
+test('mutated commands and results decode or throw BAD_BYTES', async () => {
   const codecs = [
     [encodeCommands(COMMANDS), decodeCommands],
     [encodeResults(RESULTS, true), decodeResults],
   ] as const;
   for (const [sample, decode] of codecs) {
     const decodes = (bytes: Buffer) => void readOrExpectedError(() => decode(bytes), ['BAD_BYTES']);
-    fc.assert(fc.property(mutants([sample]), decodes), casesOf(1_000));
+    await fc.assert(fc.property(mutants([sample]), decodes), casesOf(1_000));
   }
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -498,9 +498,9 @@ test('error codes keep their wire numbers across releases', () => {
   assert.deepEqual(ERROR_CODES.slice(0, first.length), first);
 });
 
-test('arbitrary bytes decode to a message or throw BAD_BYTES', () => {
+test('arbitrary bytes decode to a message or throw BAD_BYTES', async () => {
   const bytes = fc.uint8Array({ maxLength: 60 });
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, (raw) => {
       for (const read of [readRequest, readReply]) {
         try {
@@ -514,7 +514,7 @@ test('arbitrary bytes decode to a message or throw BAD_BYTES', () => {
   );
 });
 
-test('a mutated message decodes to a message or throws BAD_BYTES', () => {
+test('a mutated message decodes to a message or throws BAD_BYTES', async () => {
   const requests = REQUESTS.map((request) => encoded(writeRequest, request));
   const replies = REPLIES.map((reply) => encoded(writeReply, reply));
   const readers = [
@@ -522,7 +522,7 @@ test('a mutated message decodes to a message or throws BAD_BYTES', () => {
     ['reply', replies, readReply],
   ] as const;
   for (const [what, samples, read] of readers) {
-    fc.assert(
+    await fc.assert(
       fc.property(mutants(samples), (bytes) => {
         const message = readOrExpectedError(() => read(new ByteReader(bytes)), ['BAD_BYTES']);
         assert.ok(message === undefined || typeof message.kind === 'string', what);

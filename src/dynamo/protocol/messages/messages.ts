@@ -429,8 +429,7 @@ export interface Refused {
  * not update.
  */
 export type RemoteWriteOutcome =
-  | Exclude<WriteOutcome, WriteOk>
-  | (Omit<WriteOk, 'receipt'> & { readonly receipt: Receipt });
+  Exclude<WriteOutcome, WriteOk> | (Omit<WriteOk, 'receipt'> & { readonly receipt: Receipt });
 
 export interface KeyVersion {
   readonly key: Buffer;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -37,9 +37,9 @@ test('tasks survive their encoding', () => {
   for (const task of TASKS) assert.deepEqual(readTask(new ByteReader(encode(task))), task);
 });
 
-test('malformed tasks are rejected with BAD_BYTES', () => {
+test('malformed tasks are rejected with BAD_BYTES', async () => {
   const property = fc.property(mutants(TASKS.map(encode)), (bytes) => {
     readOrExpectedError(() => readTask(new ByteReader(bytes)), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });

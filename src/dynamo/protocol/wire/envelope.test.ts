@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
@@ -82,7 +82,7 @@ test('an envelope cannot announce more than a frame or a block may have', () => 
   throws(() => new EnvelopeReader().read(w.view(), 'n1'), { code: 'BAD_BYTES' });
 });
 
-test('a mutated envelope is opened or rejected with BAD_BYTES', () => {
+test('a mutated envelope is opened or rejected with BAD_BYTES', async () => {
   const fragments = cut(TEXT);
   const packed = [TEXT.subarray(0, 900), ...fragments].map((each) => compressed(each) as Buffer);
   const reader = new EnvelopeReader();
@@ -90,5 +90,5 @@ test('a mutated envelope is opened or rejected with BAD_BYTES', () => {
     const frame = readOrExpectedError(() => reader.read(bytes, 'n1'), ['BAD_BYTES']);
     ok((frame?.length ?? 0) <= FRAME_BYTES_MAX);
   });
-  fc.assert(property, casesOf(1_000));
+  await fc.assert(property, casesOf(1_000));
 });

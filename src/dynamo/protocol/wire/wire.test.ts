@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -99,7 +99,7 @@ function frameEndingIn(format: number, hex: string): Buffer {
   return Buffer.concat([Buffer.of(format), written([]).subarray(1, 17), Buffer.from(hex, 'hex')]);
 }
 
-test('any release survives a frame, in any epoch', () => {
+test('any release survives a frame, in any epoch', async () => {
   const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
   const releases = fc.integer({ min: 3, max: 34 });
   const property = fc.property(releases, fc.boolean(), epochs, (release, holdsUpgrade, epoch) => {
@@ -109,7 +109,7 @@ test('any release survives a frame, in any epoch', () => {
     deepEqual([header.epoch, header.release, messages], [epoch, release, []]);
     equal(header.holdsUpgrade, holdsUpgrade);
   });
-  fc.assert(property, casesOf(200));
+  await fc.assert(property, casesOf(200));
 });
 
 test('the frames of earlier and later releases are recognized', () => {
@@ -239,19 +239,19 @@ test('a read cannot be relayed', () => {
   );
 });
 
-test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
+test('a mutated frame is decoded or rejected with BAD_BYTES', async () => {
   const frames = MESSAGES.map((message) => written([message])).concat(written(MESSAGES));
   const property = fc.property(mutants(frames), (bytes) => {
     readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(5_000));
+  await fc.assert(property, casesOf(5_000));
 });
 
-test('a mutated introduction is decoded or rejected with BAD_BYTES', () => {
+test('a mutated introduction is decoded or rejected with BAD_BYTES', async () => {
   const property = fc.property(mutants([encodeIntroduction(INTRODUCTION)]), (bytes) => {
     readOrExpectedError(() => decodeIntroduction(bytes), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(1_000));
+  await fc.assert(property, casesOf(1_000));
 });
 
 test('an outbox puts all messages into one frame, then starts another', () => {

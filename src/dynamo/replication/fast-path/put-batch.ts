@@ -230,7 +230,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   findTentative(name: string): PendingPut | undefined {
     if (!this.#isSettledByOnePeer) return undefined;
     const last = (this.#lastPuts ??= { count: 0, indexes: new Map() });
-    for (const item = this.#readItems(); last.count < this.count && item.next(); ) {
+    for (const item = this.#readItems(); last.count < this.count && item.next();) {
       if (item.index === last.count) last.indexes.set(nameOf(item.key), last.count++);
     }
     const index = last.indexes.get(name);
@@ -292,7 +292,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
    */
   resumeLast(names: ReadonlySet<string>, slots: ReadonlySet<Slot>): Iterable<string> {
     const last = new Map<string, number>();
-    for (const item = this.#readItems(); item.next(); ) {
+    for (const item = this.#readItems(); item.next();) {
       const { index, key } = item;
       // One conflict searches all pending batches, so the other puts must not cost a name each.
       if (!slots.has(key.slot)) continue;
@@ -306,7 +306,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
 
   protected listKeys(): readonly KeyAt[] {
     const keys: KeyAt[] = [];
-    for (const item = this.#readItems(); item.next(); ) {
+    for (const item = this.#readItems(); item.next();) {
       const { key } = item;
       keys.push({ keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) });
     }
@@ -426,7 +426,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   }
 
   #recordOvertaking(): void {
-    for (const item = this.#readItems(); item.next(); ) {
+    for (const item = this.#readItems(); item.next();) {
       const { index, key, value } = item;
       if (this.#unbatched?.has(index)) continue;
       const object = Buffer.from(value.view());
@@ -470,7 +470,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
       return;
     }
     const puts = [];
-    for (const item = this.#readItems(); item.next(); ) {
+    for (const item = this.#readItems(); item.next();) {
       const { index, key, value } = item;
       if (!wanted.has(index)) continue;
       const name = nameOf(key);
@@ -495,7 +495,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   }
 
   #resumeEach(indexes: ReadonlySet<number>): void {
-    for (const item = this.#readItems(); item.next(); ) {
+    for (const item = this.#readItems(); item.next();) {
       if (indexes.has(item.index)) this.#resume(item);
     }
   }

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SimWorld } from '../../../../sim/world/sim-host.ts';
 import { Side, Traffic } from '../../../../test/support/replication/test-sides.ts';
 import { OWNER } from '../../../../test/support/storage/test-engine.ts';
@@ -119,7 +119,7 @@ const knowledge = fc.record({ one: fc.nat(2), two: fc.nat(2), isForked: fc.boole
 const scenarios = fc.dictionary(names, knowledge, { maxKeys: 40 });
 
 test('exactly the keys that differ are transferred, and then both sides are equal', async () => {
-  const check = fc.asyncProperty(scenarios, async (scenario) => {
+  const check = fc.property(scenarios, async (scenario) => {
     const pair = await Pair.open();
     const expected = { sent: 0, fetched: 0 };
     for (const [name, { one, two, isForked }] of Object.entries(scenario)) {

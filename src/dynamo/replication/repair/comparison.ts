@@ -53,11 +53,7 @@ import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
 import { SlotRepair } from './slot-repair.ts';
 
 type ComparisonRequest =
-  | CompareRequest
-  | RangeBucketsRequest
-  | RangesRequest
-  | ChangedRangesRequest
-  | SyncPointsRequest;
+  CompareRequest | RangeBucketsRequest | RangesRequest | ChangedRangesRequest | SyncPointsRequest;
 
 export interface ComparisonCounters extends ExchangeCounters {
   readonly exchanges: number;

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { crc32 } from '../../../base/checksum.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
@@ -35,7 +35,7 @@ function compareKeys(ours: readonly DigestedKey[], theirs: readonly DigestedKey[
   return findDifferences({ ours, response, digestOf: digest, absent: EMPTY_OBJECT });
 }
 
-test('all differences are found, including which side is missing the write', () => {
+test('all differences are found, including which side is missing the write', async () => {
   const copies = fc.array(fc.tuple(fc.nat(2), fc.nat(2)), { maxLength: 80 });
   const check = fc.property(copies, fc.nat(2 ** 32 - 1), (copies, salt) => {
     const ours = copies.flatMap(([one], n) => keyWithWrites(n, one));
@@ -50,7 +50,7 @@ test('all differences are found, including which side is missing the write', () 
     deepEqual(texts.sort(), expected.sort());
     equal(isComplete, true);
   });
-  fc.assert(check);
+  await fc.assert(check);
 });
 
 test('a fingerprint collision is detected, and resolved with another salt', () => {

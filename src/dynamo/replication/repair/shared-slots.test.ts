@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createSlotQueries } from '../../../../test/support/replication/test-context.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -24,7 +24,7 @@ const ranges = fc.oneof(fc.constant([0, LAST]), ends);
 const exceptions = fc.array(slots, { maxLength: 5 });
 const notes = fc.array(fc.tuple(fc.constantFrom(1, 2), ranges, exceptions), { maxLength: 8 });
 
-test("a slot's sync time is the time of the last comparison that found it equal", () => {
+test("a slot's sync time is the time of the last comparison that found it equal", async () => {
   const check = fc.property(notes, (notes) => {
     const times = newTimes();
     const model = [1, 2].map(() => new Float64Array(SLOT_COUNT));
@@ -51,7 +51,7 @@ test("a slot's sync time is the time of the last comparison that found it equal"
     );
     deepEqual(found, expected);
   });
-  fc.assert(check, { numRuns: 30 });
+  await fc.assert(check, { numRuns: 30 });
 });
 
 test('the sync time with a node that shares no slot is 0', () => {

@@ -66,7 +66,7 @@ export class SlotSurvey {
    */
   async read(witness?: RemoteCopy): Promise<boolean> {
     const { budget, engine } = this.#context;
-    for (let after: Buffer | undefined; ; ) {
+    for (let after: Buffer | undefined; ;) {
       const rest = this.#rangeAfter(after);
       await budget.turn('repair');
       const { entries, next } = await engine.scan(rest, SCAN_LIMITS);
@@ -100,7 +100,7 @@ export class SlotSurvey {
       this.#outdated.delete(range);
       const entries: Entry[] = [];
       let rest: ScanRange | undefined = this.#rangeAfter(range.after);
-      for (let isInRange = true; rest !== undefined && isInRange; ) {
+      for (let isInRange = true; rest !== undefined && isInRange;) {
         const portion = await this.#context.engine.scan(rest, SCAN_LIMITS);
         entries.push(...portion.entries.filter(({ key }) => isUpTo(key, range.last)));
         rest = portion.next;

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { CHANGES_SLOTS, type DigestTable, type Engine } from '../../../parts/storage/engine.ts';
@@ -77,7 +77,7 @@ const slots = fc.oneof(
 );
 const changes = fc.array(fc.tuple(slots, fc.nat(3)), { maxLength: 60 });
 
-test('exactly the shared slots that differ are found, in two round trips', () => {
+test('exactly the shared slots that differ are found, in two round trips', async () => {
   const sharing = fc.constantFrom(third, everything);
   const check = fc.property(sharing, changes, changes, changes, (isShared, same, mine, theirs) => {
     const [one, two] = [new Side(isShared), new Side(isShared)];
@@ -100,10 +100,10 @@ test('exactly the shared slots that differ are found, in two round trips', () =>
     const again = found(one, two, expected.map(leafOf));
     deepEqual(again.all, all);
   });
-  fc.assert(check, { numRuns: 60 });
+  await fc.assert(check, { numRuns: 60 });
 });
 
-test('a persistent difference is found while other slots are being written', () => {
+test('a persistent difference is found while other slots are being written', async () => {
   const check = fc.property(changes, changes, (differing, busy) => {
     const [one, two] = [new Side(everything), new Side(everything)];
     for (const each of differing) one.change(...each);
@@ -115,7 +115,7 @@ test('a persistent difference is found while other slots are being written', () 
     });
     for (const slot of constant) equal(all.has(slot), true, `slot ${slot}`);
   });
-  fc.assert(check, { numRuns: 60 });
+  await fc.assert(check, { numRuns: 60 });
 });
 
 test('equal sides need one round trip, and an empty side learns of every slot', () => {

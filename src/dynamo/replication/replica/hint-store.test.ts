@@ -1,6 +1,6 @@
 import { deepEqual, equal, notDeepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { TestServer } from '../../../../test/support/storage/test-engine.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { DEFAULT_KEYSPACE, HINTS_KEYSPACE } from '../../protocol/keyspace.ts';
@@ -14,22 +14,22 @@ const hints = fc
     return { target, at, sinceMs };
   });
 
-test('a stored hint is read back unchanged', () => {
+test('a stored hint is read back unchanged', async () => {
   const check = fc.property(hints, (hint) => {
     const put = hintPut(hint);
     equal(put.keyspace, HINTS_KEYSPACE);
     deepEqual(readHint({ ...put, sequence: 1 }), hint);
   });
-  fc.assert(check);
+  await fc.assert(check);
 });
 
-test('two targets, keyspaces or keys never share a record', () => {
+test('two targets, keyspaces or keys never share a record', async () => {
   const check = fc.property(hints, hints, (a, b) => {
     const names = [a, b].map(({ target, at }) => [target, at.keyspace, at.key]);
     if (Buffer.from(JSON.stringify(names[0])).equals(Buffer.from(JSON.stringify(names[1])))) return;
     notDeepEqual(hintKeyOf(a.target, a.at).key, hintKeyOf(b.target, b.at).key);
   });
-  fc.assert(check);
+  await fc.assert(check);
 });
 
 test('a hint is stored in its documented format', () => {

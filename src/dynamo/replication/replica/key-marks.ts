@@ -357,7 +357,7 @@ export class KeyMarks {
       if (mark.hashes !== undefined) continue;
       const { group, items, slots } = mark;
       mark.hashes = new Set();
-      for (const reader = new ItemReader(group.id.keyspace, items); reader.next(); ) {
+      for (const reader = new ItemReader(group.id.keyspace, items); reader.next();) {
         const { key } = reader;
         mark.hashes.add(hashOf(key));
         slots.push(key.slot);
@@ -504,7 +504,7 @@ function isIntent({ kind }: Mark): boolean {
 
 function hasListedKey({ items }: Mark, { keyspace, from, toSlot, pattern }: ListedKeys): boolean {
   const glob = pattern && new Glob(pattern);
-  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+  for (const reader = new ItemReader(keyspace, items); reader.next();) {
     const { key } = reader;
     if (key.slot < from.slot || key.slot > toSlot || isPageSpan(key)) continue;
     if (glob?.matches(key.view()) ?? true) return true;
@@ -515,7 +515,7 @@ function hasListedKey({ items }: Mark, { keyspace, from, toSlot, pattern }: List
 function listClientKeys({ group, items }: Mark): KeyAt[] {
   const { keyspace } = group.id;
   const keys: KeyAt[] = [];
-  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+  for (const reader = new ItemReader(keyspace, items); reader.next();) {
     const { key } = reader;
     if (!isPageSpan(key)) keys.push({ keyspace, slot: key.slot, key: key.view() });
   }
@@ -525,7 +525,7 @@ function listClientKeys({ group, items }: Mark): KeyAt[] {
 function objectIn(mark: Mark, key: Buffer): Buffer | undefined {
   if (mark.objects === undefined) {
     mark.objects = new Map();
-    for (const reader = new ItemReader(mark.group.id.keyspace, mark.items); reader.next(); ) {
+    for (const reader = new ItemReader(mark.group.id.keyspace, mark.items); reader.next();) {
       mark.objects.set(reader.key.view().toString('latin1'), reader.value.view());
     }
   }

@@ -1,6 +1,6 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Engine } from '../../../parts/storage/engine.ts';
 import { type Actor, actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -47,7 +47,7 @@ test('each write gets the next counter', () => {
   for (let counter = 1; counter <= 100; counter++) equal(actor.nextDot().counter, counter);
 });
 
-test('knowsAllOf() on an encoded object agrees with learn() on its context', () => {
+test('knowsAllOf() on an encoded object agrees with learn() on its context', async () => {
   let known = 0;
   const property = fc.property(anyContext, fc.nat(4), (context, writes) => {
     const { actor, rebuild } = ownActor(writes);
@@ -56,6 +56,6 @@ test('knowsAllOf() on an encoded object agrees with learn() on its context', () 
     equal(knowsAll, !isAhead && rebuild.distrusted === 0);
     known += knowsAll ? 1 : 0;
   });
-  fc.assert(property, { numRuns: 2_000 });
+  await fc.assert(property, { numRuns: 2_000 });
   ok(known > 200 && known < 1_800, `${known} contexts were already known`);
 });

@@ -4,7 +4,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type Actor, actorOf, type Dot } from '../../causality/dot.ts';
 import { deadFrom, EMPTY_OBJECT, mergeObjects, writeSibling } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
@@ -178,8 +178,8 @@ class Slot {
   }
 }
 
-test('replicas that purge return the same values as replicas that never purge', () => {
-  fc.assert(
+test('replicas that purge return the same values as replicas that never purge', async () => {
+  await fc.assert(
     fc.property(anySteps, (steps) => {
       const [erasing, keeping] = [new Slot(true), new Slot(false)];
       for (const step of steps) {
@@ -194,8 +194,8 @@ test('replicas that purge return the same values as replicas that never purge', 
   );
 });
 
-test('a completed purge erases all data that was dead when it began', () => {
-  fc.assert(
+test('a completed purge erases all data that was dead when it began', async () => {
+  await fc.assert(
     fc.property(anySteps, (steps) => {
       const slot = new Slot(true);
       for (const step of steps) slot.take(step);

@@ -98,7 +98,7 @@ export class StringAssembly {
   async run(): Promise<StoredObject | undefined> {
     const { clock, view } = this.#context;
     let unasked = this.#listSources();
-    for (let passes = 1; ; ) {
+    for (let passes = 1; ;) {
       const nowMs = view.wallMs();
       if (this.#isFlushed(nowMs)) return undefined;
       const request = this.#nextRequest(nowMs);

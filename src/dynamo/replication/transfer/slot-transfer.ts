@@ -140,7 +140,7 @@ export class SlotTransfer {
    */
   async run(): Promise<void> {
     const { clock, log, transferRoom, view } = this.#context;
-    for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last; ) {
+    for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last;) {
       if (this.#window.isClosed || transferRoom.isPaused) return;
       const due = view.keyspaces.flatMap(({ number }) => this.#assign(number));
       if (due.length === 0) return;

@@ -105,7 +105,7 @@ export class TableFetcher {
   ): Promise<Extract<TransferReply, { kind: Kind }>> {
     const { clock, peers, requestMs, view } = this.#context;
     const endMs = clock.monotonicMs() + PENDING_MS_MAX;
-    for (let losses = 0; losses < LOSSES_MAX && clock.monotonicMs() < endMs; ) {
+    for (let losses = 0; losses < LOSSES_MAX && clock.monotonicMs() < endMs;) {
       if (this.#observer.isClosed) throw NOT_WANTED;
       if (!view.isAlive(this.#member)) break;
       const reply = await callPeer(peers, this.#member, request, TIMEOUT_FACTOR * requestMs);
@@ -120,7 +120,7 @@ export class TableFetcher {
   /** Rejects like ask(), and with the errors of the engine. */
   async fetchPart(part: TransferRange, meter: PartMeter): Promise<void> {
     const { engine, peers, random, requestMs, transferRoom } = this.#context;
-    for (let rest: TransferRange | undefined = part; rest !== undefined; ) {
+    for (let rest: TransferRange | undefined = part; rest !== undefined;) {
       if (!this.#isWanted(rest)) throw NOT_WANTED;
       if (!transferRoom.admit(startOf(rest), 1)) throw NO_ROOM;
       const table = engine.transfers.receive(rest);

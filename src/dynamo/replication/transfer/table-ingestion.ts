@@ -77,7 +77,7 @@ export async function* scanRange(
   changes?: { readonly changedSince: number },
 ): AsyncGenerator<readonly Entry[], void> {
   const limits = { ...SCAN_LIMITS, ...changes };
-  for (let rest: ScanRange | undefined = range; rest !== undefined; ) {
+  for (let rest: ScanRange | undefined = range; rest !== undefined;) {
     const { entries, next }: ScanPortion = await engine.scan(rest, limits);
     yield entries;
     const isBeyond = next?.fromSlot === range.toSlot && next.after && range.last;

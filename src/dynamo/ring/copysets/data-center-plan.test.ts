@@ -1,6 +1,6 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { memberOf } from '../../../../test/support/replication/test-members.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
@@ -59,7 +59,7 @@ function change(ring: Ring, dataCenters: readonly string[], changes: Changes): R
   return next;
 }
 
-test('a data center is added and removed while the replicas of the other stay', () => {
+test('a data center is added and removed while the replicas of the other stay', async () => {
   const sizes = [fc.integer({ min: 3, max: 20 }), fc.integer({ min: 2, max: 12 })] as const;
   const property = fc.property(...sizes, fc.constantFrom(1, 3), (east, west, racks) => {
     const eastern = { east: 3 };
@@ -84,7 +84,7 @@ test('a data center is added and removed while the replicas of the other stay', 
     if (racks === 1) ok(loads.slice(east).every((load) => Math.abs(load / share - 1) < 0.05));
     change(added, ['east'], [[both, eastern]]);
   });
-  fc.assert(property, casesOf(12));
+  await fc.assert(property, casesOf(12));
 });
 
 test('a founding data center is removed while the replicas of the other stay', () => {

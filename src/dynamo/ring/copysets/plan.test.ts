@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import {
   ChangingRing,
@@ -47,7 +47,7 @@ test('equal nodes have one group each on the way to 100 nodes and back', () => {
     checkChange(ring, ring.members.toSpliced(rng(nodes), 1));
 });
 
-test('equal nodes have one group each after simultaneous joins, leaves and replacements', () => {
+test('equal nodes have a group each after concurrent joins, leaves and replacements', async () => {
   const change = fc.record({ joins: fc.nat(4), leaves: fc.array(fc.nat(), { maxLength: 4 }) });
   const changes = fc.array(change, { minLength: 4, maxLength: 8 });
   const sizes = fc.oneof(fc.integer({ min: 1, max: 12 }), fc.integer({ min: 1, max: 100 }));
@@ -62,7 +62,7 @@ test('equal nodes have one group each after simultaneous joins, leaves and repla
       checkChange(ring, members);
     }
   });
-  fc.assert(property, casesOf(10));
+  await fc.assert(property, casesOf(10));
 });
 
 test('with N = 5, a change copies nine shares for five, each within 5 %', () => {
@@ -144,7 +144,7 @@ for (const [name, replications, describe] of UNEQUAL_SHAPES) {
   });
 }
 
-test('any members get even shares in linearly many groups, on distinct hosts', () => {
+test('any members get even shares in linearly many groups, on distinct hosts', async () => {
   const property = fc.property(anyMembers, (members) => {
     const ring = new ChangingRing(members.slice(0, 1));
     for (const next of [members.slice(0, (members.length + 1) / 2), members]) {
@@ -155,7 +155,7 @@ test('any members get even shares in linearly many groups, on distinct hosts', (
       }
     }
   });
-  fc.assert(property, casesOf(10));
+  await fc.assert(property, casesOf(10));
 });
 
 test('a replacement copies only the replicas of the replaced node', () => {

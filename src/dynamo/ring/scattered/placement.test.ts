@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { anyMembers, membersOf } from '../../../../test/support/replication/test-members.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { idealLoads } from '../ideal-loads.ts';
@@ -92,9 +92,9 @@ test('neighbouring runs are on distinct hosts, and the load of a failed node is 
   for (const others of successors.values()) assert.equal(others.size, 4);
 });
 
-test('any topology gets exact quotas, and the same ring for the same seed', () => {
+test('any topology gets exact quotas, and the same ring for the same seed', async () => {
   const seeds = fc.integer({ min: 0, max: 1_000_000 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyMembers, seeds, (members, seed) => {
       const ring = placeTokens(members, { n: 3, seed });
       const total = members.reduce((sum, { capacity }) => sum + capacity, 0);

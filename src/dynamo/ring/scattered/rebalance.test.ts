@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import {
   anyMembers,
@@ -108,8 +108,8 @@ test('repeated joins and leaves keep moves few, loads even and rows few', () => 
   }
 });
 
-test('any membership change meets quotas, moves little and is deterministic', () => {
-  fc.assert(
+test('any membership change meets quotas, moves little and is deterministic', async () => {
+  await fc.assert(
     fc.property(anyMembers, anyMembers, fc.nat(24), (all, pool, keep) => {
       const from = all.slice(0, 24);
       const kept = from.slice(0, keep);

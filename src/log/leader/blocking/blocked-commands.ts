@@ -92,7 +92,7 @@ export class BlockedCommands {
     const { clock, outcomeOf } = this.#dependencies;
     const { request } = state;
     const endMs = clock.monotonicMs() + request.timeoutMs;
-    for (let lateProposals = 0; ; ) {
+    for (let lateProposals = 0; ;) {
       const leftMs = Math.ceil(endMs - clock.monotonicMs());
       if (leftMs <= 0 || state.isCancelled) return { kind: 'waited' };
       const spansGroups = this.#spansGroups(request);

@@ -103,7 +103,7 @@ export function passesCheck(
   check: EntryCheck,
 ): boolean {
   const nowMs = context.view.wallMs();
-  for (const item = new ItemReader(id.keyspace, check.items); item.next(); ) {
+  for (const item = new ItemReader(id.keyspace, check.items); item.next();) {
     if (context.rebuild.isRebuilding(item.key)) return false;
     if (checkItem(context, item, nowMs) !== 'seen') return false;
   }

@@ -292,7 +292,7 @@ export class BatchReads implements Reads {
   learn(newer: readonly Buffer[]): boolean {
     let hasChanged = false;
     for (const items of newer) {
-      for (const reader = new ItemReader(this.keyspace.number, items); reader.next(); ) {
+      for (const reader = new ItemReader(this.keyspace.number, items); reader.next();) {
         const key = reader.key.view();
         const record = this.records.get(nameOfSlotKey({ slot: reader.key.slot, key }));
         const encoded = reader.value.view();

@@ -50,14 +50,7 @@ const OFFERED_BYTES_MAX = 128 * 1024;
 const NONE: readonly Proposal[] = [];
 
 type BatchState =
-  | 'idle'
-  | 'running'
-  | 'loading'
-  | 'checking'
-  | 'checked'
-  | 'offered'
-  | 'logged'
-  | 'failed';
+  'idle' | 'running' | 'loading' | 'checking' | 'checked' | 'offered' | 'logged' | 'failed';
 
 const NEXT_STATES: Readonly<Record<BatchState, readonly BatchState[]>> = {
   idle: ['running'],
@@ -78,12 +71,7 @@ const NEXT_STATES: Readonly<Record<BatchState, readonly BatchState[]>> = {
  * `far`: the commands in `Batch.farCommands` need another home check, and the others another batch.
  */
 export type BatchFailure =
-  | 'outranked'
-  | 'interrupted'
-  | 'withdrawn'
-  | 'unreadable'
-  | 'far'
-  | CheckFailure;
+  'outranked' | 'interrupted' | 'withdrawn' | 'unreadable' | 'far' | CheckFailure;
 
 export interface BatchOptions {
   readonly guard: BatchGuard;

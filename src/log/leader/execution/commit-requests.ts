@@ -71,7 +71,7 @@ export class CommitRequests {
   /** Reads the versions that a freeze must keep. A freeze ends if it would hold up the commit. */
   #readFrozenPages(writes: Buffer, readBytesMax: number): void {
     const { pages, writeSet } = this.#keys;
-    for (const reader = new ItemReader(writeSet.keyspace.number, writes); reader.next(); ) {
+    for (const reader = new ItemReader(writeSet.keyspace.number, writes); reader.next();) {
       const key = reader.key.view();
       const page = pageAt({ slot: reader.key.slot, key });
       const freezeCount = page === undefined ? 0 : pages.freezes.of(page.slot, page.id).length;

@@ -72,7 +72,7 @@ export class RecordRecovery {
     const entry = group.log.entries.find(({ records }) => records?.includes(record)) as LogEntry;
     const items = record.kind === 'intent' ? record.writes : entry.items;
     const keys: string[] = [];
-    for (const reader = new ItemReader(group.id.keyspace, items); reader.next(); ) {
+    for (const reader = new ItemReader(group.id.keyspace, items); reader.next();) {
       if (!isPageSpan(reader.key)) keys.push(printable(reader.key.view()));
     }
     const keyspace = view.keyspace(group.id.keyspace).name;

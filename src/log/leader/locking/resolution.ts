@@ -23,7 +23,7 @@ export function resolveWrites(
   const { pages, writeSet } = keys;
   const slots = new Set<Slot>();
   writeSet.beginResolution();
-  for (const reader = new ItemReader(writeSet.keyspace.number, writes); reader.next(); ) {
+  for (const reader = new ItemReader(writeSet.keyspace.number, writes); reader.next();) {
     const at = { slot: reader.key.slot, key: reader.key.view() };
     const object = decodeObject(reader.value.view());
     const page = pageAt(at);

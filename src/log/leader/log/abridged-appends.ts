@@ -130,7 +130,7 @@ function findLogged(
   const { actor, counter } = value.dot;
   const entry = actor === LOG ? entries.find(({ position }) => position >= counter) : undefined;
   if (entry === undefined) return undefined;
-  for (const item = new ItemReader(at.keyspace, entry.items); item.next(); ) {
+  for (const item = new ItemReader(at.keyspace, entry.items); item.next();) {
     if (item.key.slot !== at.slot || !item.key.view().equals(at.key)) continue;
     return findValue(item.value.view(), value) && item.value.view();
   }

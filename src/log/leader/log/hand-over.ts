@@ -151,7 +151,7 @@ export class HandOver {
     if (view.epoch < epoch) return false;
     const { keyspace } = group.id;
     const parts = new Map<Group, { readonly slot: Slot; readonly items: ByteWriter }>();
-    for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+    for (const reader = new ItemReader(keyspace, items); reader.next();) {
       const { slot } = reader.key;
       for (const side of this.sidesOf(group, slot)) {
         const part = parts.get(side) ?? { slot, items: new ByteWriter() };

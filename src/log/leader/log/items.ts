@@ -18,7 +18,7 @@ export function writeItem(w: ByteWriter, slot: Slot, key: Buffer, bytes: Buffer)
 
 /** Returns the items of a check that follow the first `count`, or undefined if there are none. */
 export function itemsAfter({ keyspace, items }: CheckRequest, count: number): Buffer | undefined {
-  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+  for (const reader = new ItemReader(keyspace, items); reader.next();) {
     if (reader.index === count) return reader.fromCurrent();
   }
   return undefined;

@@ -111,7 +111,7 @@ export class RememberedReplies {
   find({ numbers, sender }: ReplyLookup): Buffer[] {
     const found = new Map(numbers.map((number): [number, Buffer] => [number, NO_RESULT]));
     for (let each = this.#oldest; each !== undefined; each = each.next) {
-      for (const r = new ByteReader(each.replies); r.left > 0; ) {
+      for (const r = new ByteReader(each.replies); r.left > 0;) {
         const isWanted = r.varint() === sender;
         const number = r.varint();
         const results = r.bytes();

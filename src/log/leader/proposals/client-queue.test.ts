@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { ClientQueue } from './client-queue.ts';
 import { Proposal, type ProposalResult } from './proposal.ts';
@@ -81,7 +81,7 @@ class Client {
   }
 }
 
-test('commands are executed once and in order, whatever is delayed or declined', () => {
+test('commands are executed once and in order, whatever is delayed or declined', async () => {
   const schedule = fc.array(fc.oneof(fc.constantFrom(...BEHAVIOURS), fc.nat(), fc.nat()), {
     size: 'medium',
   });
@@ -98,7 +98,7 @@ test('commands are executed once and in order, whatever is delayed or declined',
     while (client.steps.length > 0) client.steps.pop()?.();
     deepEqual(client.executed, expected);
   });
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
 });
 
 test('consecutive commands leave without waiting for a result', () => {

@@ -68,7 +68,7 @@ export class HomeCheck {
     const check = new HomeCheck(keyspace, { epoch, beganMs: sentMs - ageMs });
     check.members = members;
     check.term = term;
-    for (const item = new ItemReader(keyspace, contexts); item.next(); ) {
+    for (const item = new ItemReader(keyspace, contexts); item.next();) {
       const context = readVector(new ByteReader(item.value.view()));
       check.addKey({ slot: item.key.slot, key: item.key.view() }, context);
     }
@@ -146,7 +146,7 @@ export class HomeCheck {
   }
 
   #addCopies(items: Buffer): void {
-    for (const item = new ItemReader(this.#keyspace, items); item.next(); ) {
+    for (const item = new ItemReader(this.#keyspace, items); item.next();) {
       const encoded = item.value.view();
       const copies = this.find(nameOfKey(item.key.view()))?.copies;
       if (copies === undefined || copies.some((copy) => copy.encoded.equals(encoded))) continue;

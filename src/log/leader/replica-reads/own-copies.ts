@@ -134,7 +134,7 @@ export class OwnCopies implements LookSource, Reader<number> {
     const { context, plain } = this.#dependencies;
     const rules = plain.sets.rulesOf(this.#keyspace);
     const found = { sequence: this.#sequence, expiresAt: this.#progress.expiresAt };
-    for (const item = new ItemReader(this.#keyspace, this.#versions.view()); item.next(); ) {
+    for (const item = new ItemReader(this.#keyspace, this.#versions.view()); item.next();) {
       const group = plain.sets.setOf(rules, item.key)?.lease;
       if (group !== undefined && !isPageSpan(item.key)) group.reads.count += 1;
       const lease = group?.held;

@@ -296,7 +296,7 @@ export class Forwarding {
   async #resultsOf(member: MemberIndex, first: ExecuteReply): Promise<Result[] | undefined> {
     const { peers, requestMs } = this.#dependencies.context;
     const parts = [first.results];
-    for (let { token } = first; token !== 0; ) {
+    for (let { token } = first; token !== 0;) {
       const request = { kind: 'log-results', token } as const;
       const next = await callPeer(peers, member, request, requestMs + transferMs(PART_BYTES));
       if (next.kind !== 'log-executed') return undefined;

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { adoptCommandLimits, commandLimits } from '../command-memory.ts';
 import { finish } from '../steps.ts';
@@ -84,9 +84,9 @@ test('the parser works in steps, and stops as soon as the values are too many', 
   }
 });
 
-test('damaged bytes give a value that the text parser reads back, or a JsonError', () => {
+test('damaged bytes give a value that the text parser reads back, or a JsonError', async () => {
   const outcomes = new Set<string>();
-  fc.assert(
+  await fc.assert(
     fc.property(mutants(Object.keys(EXAMPLES).map(toBytes)), (bytes) => {
       try {
         const value = finish(parseCborInSteps(bytes));

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   BFLOAT16,
   decodeFloatBits,
@@ -32,8 +32,8 @@ for (const { type, infinityBits, max } of TYPES_OF_16_BITS) {
   });
 }
 
-test('a shortened float of 32 bits has at most nine digits, and rounds to that float', () => {
-  fc.assert(
+test('a shortened float of 32 bits has at most nine digits, and rounds to that float', async () => {
+  await fc.assert(
     fc.property(fc.float({ noNaN: true, noDefaultInfinity: true }), (float) => {
       const short = shortenFloat(float, FLOAT32);
       equal(Math.fround(short), float);

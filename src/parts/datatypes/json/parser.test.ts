@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { adoptCommandLimits, commandLimits } from '../command-memory.ts';
 import { finish } from '../steps.ts';
@@ -27,10 +27,10 @@ test('each value has one printed form', () => {
   equal(reprint('{"a":1,"b":2,"a":3}'), '{"a":3,"b":2}');
 });
 
-test('every float and every integer of 64 bits is read back exactly', () => {
+test('every float and every integer of 64 bits is read back exactly', async () => {
   const floats = fc.double({ noNaN: true, noDefaultInfinity: true });
   const integers = fc.bigInt(-(2n ** 63n), 2n ** 64n - 1n);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(floats, integers), (value) => equal(parse(printJson(value)), value)),
   );
 });
@@ -76,7 +76,7 @@ test('a large document is parsed and printed in steps', () => {
   deepEqual(finish(printInSteps(parseJson(text))), text);
 });
 
-test('the parser agrees with JSON.parse() on damaged texts', () => {
+test('the parser agrees with JSON.parse() on damaged texts', async () => {
   const samples = [
     '{"a":[1,-2.5e+3,true,null],"é\\n\\u00e9":{"b":"\\ud83d\\ude00"}}',
     ' [ 0 , "" ] ',
@@ -97,5 +97,5 @@ test('the parser agrees with JSON.parse() on damaged texts', () => {
     deepEqual(JSON.parse(printed), JSON.parse(`${bytes}`));
     equal(reprint(printed), printed);
   };
-  fc.assert(fc.property(texts, check), { numRuns: 3_000 });
+  await fc.assert(fc.property(texts, check), { numRuns: 3_000 });
 });

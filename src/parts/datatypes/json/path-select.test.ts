@@ -1,6 +1,6 @@
 import { equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { parseJson } from './parser.ts';
 import { PathBudget } from './path-budget.ts';
@@ -124,7 +124,7 @@ test('the work of comparing large values ends steps too', () => {
   );
 });
 
-test('a damaged path gives values or an error reply', () => {
+test('a damaged path gives values or an error reply', async () => {
   const samples = Object.keys(CASES).map((path) => Buffer.from(path));
   let selectedCount = 0;
   const check = (bytes: Buffer) => {
@@ -134,6 +134,6 @@ test('a damaged path gives values or an error reply', () => {
       ok(error instanceof JsonError, String(error));
     }
   };
-  fc.assert(fc.property(mutants(samples), check), { numRuns: 5_000 });
+  await fc.assert(fc.property(mutants(samples), check), { numRuns: 5_000 });
   ok(selectedCount > 100);
 });

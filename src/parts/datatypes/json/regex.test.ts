@@ -1,6 +1,6 @@
 import { equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { finish } from '../steps.ts';
 import { PathBudget } from './path-budget.ts';
 import { compileRegex } from './regex.ts';
@@ -12,7 +12,7 @@ function search(source: string, text: string, isWhole = false): boolean | undefi
   return regex && finish(regex.test(text, isWhole, budget));
 }
 
-test('random expressions match what the RegExp of JavaScript matches', () => {
+test('random expressions match what the RegExp of JavaScript matches', async () => {
   const tokens = 'a b . [ab] [^a] [a-c] \\w \\d \\. ^ $ \\b ( (?: ) ) | * + ? {2} {1,2} {2,} *?';
   const sources = fc.array(fc.constantFrom(...tokens.split(' ')), { maxLength: 7 });
   const texts = fc.string({ unit: fc.constantFrom(...'aab1. '), maxLength: 6 });
@@ -30,7 +30,7 @@ test('random expressions match what the RegExp of JavaScript matches', () => {
     equal(found, reference.test(text));
     equal(search(source, text, true), new RegExp(`^(?:${source})$`, 'u').test(text));
   };
-  fc.assert(fc.property(sources, texts, check), { numRuns: 2_000 });
+  await fc.assert(fc.property(sources, texts, check), { numRuns: 2_000 });
   ok(comparedCount > 300);
 });
 
@@ -82,7 +82,7 @@ test('syntax that only Redis has is refused by name', () => {
   throws(() => search('\\p{Age=6.0}', 'a'), /not support the Unicode class Age=6.0/);
 });
 
-test('any expression matches, is invalid, or is refused', () => {
+test('any expression matches, is invalid, or is refused', async () => {
   const tokens =
     'a ä 1 [ [ ] ] ^ - -- && ~~ [:^alpha:] (?x) (?i) (?-u) ( ) # \\ \\W \\p{ L } {2} *';
   const sources = fc.array(fc.constantFrom(' ', ...tokens.split(' ')), { maxLength: 9 });
@@ -94,7 +94,7 @@ test('any expression matches, is invalid, or is refused', () => {
       ok(error instanceof JsonError, `${error}`);
     }
   };
-  fc.assert(fc.property(sources, check), { numRuns: 2_000 });
+  await fc.assert(fc.property(sources, check), { numRuns: 2_000 });
   ok(validCount > 300);
 });
 

@@ -115,7 +115,7 @@ function runGrisu2(value: number): DecimalDigits {
 /** Chooses the power of ten for a number with this binary exponent. Often two powers would fit. */
 function choosePower(binary: number): PowerOfTen {
   const estimate = Math.trunc(-(binary + POWER_COUNT) * Math.log10(2));
-  for (let index = Math.trunc((estimate - FIRST_POWER) / POWER_STEP); ; ) {
+  for (let index = Math.trunc((estimate - FIRST_POWER) / POWER_STEP); ;) {
     const power = powers[index] ?? computePower(FIRST_POWER + index * POWER_STEP);
     powers[index] = power;
     const fractionBits = -(binary + power.binary + 64);

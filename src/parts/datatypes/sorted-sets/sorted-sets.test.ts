@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryPages, TINY_PAGES } from '../../../../test/support/datatypes/test-pages.ts';
 import { checkTrees } from '../../../../test/support/datatypes/test-tree-check.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
@@ -43,7 +43,7 @@ function scanAll(set: SortedSet): string[] {
   return found.sort();
 }
 
-test('a sorted set agrees with a map', () => {
+test('a sorted set agrees with a map', async () => {
   const score = fc.oneof(fc.integer({ min: -3, max: 3 }), fc.double({ noNaN: true }));
   const kind = fc.constantFrom('add', 'add', 'add', 'delete', 'range');
   const step = fc.tuple(kind, fc.nat(200), fc.nat(40), score);
@@ -84,7 +84,7 @@ test('a sorted set agrees with a map', () => {
       assert.equal(collection.tree(1).count, collection.tree(0).isInline ? 0 : model.size);
     });
   });
-  fc.assert(property, casesOf(25));
+  await fc.assert(property, casesOf(25));
 });
 
 test('a long range is removed in a few writes, and later writes clean the index', () => {

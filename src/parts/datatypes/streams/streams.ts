@@ -400,7 +400,7 @@ function encodeWords(words: readonly Buffer[]): Buffer {
 
 function decodeEntry({ key, value }: Entry): StreamEntry {
   const words: Buffer[] = [];
-  for (const r = new ByteReader(value); r.left > 0; ) words.push(r.bytes());
+  for (const r = new ByteReader(value); r.left > 0;) words.push(r.bytes());
   return { id: idOfKey(key), words };
 }
 

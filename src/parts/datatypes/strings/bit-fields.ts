@@ -108,7 +108,7 @@ class ChangedBytes {
 function parseOperations(words: readonly Buffer[]): readonly Operation[] | keyof typeof ERRORS {
   const operations: Operation[] = [];
   let overflow: Overflow = 'wrap';
-  for (let at = 0; at < words.length; ) {
+  for (let at = 0; at < words.length;) {
     const name = wordAt(words, at);
     const left = words.length - at - 1;
     if (name === 'overflow' && left >= 1) {

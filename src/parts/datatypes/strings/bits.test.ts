@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { combineBits, countOnesInRange, firstBit } from './bits.ts';
 
 /** Runs of equal bytes, in a view that begins at an odd address. */
@@ -13,7 +13,7 @@ function bitsOf(bytes: Buffer): string {
   return [...bytes].map((byte) => byte.toString(2).padStart(8, '0')).join('');
 }
 
-test('bits are counted and found as in a string of zeros and ones', () => {
+test('bits are counted and found as in a string of zeros and ones', async () => {
   const property = fc.property(value, fc.nat(), fc.nat(), (bytes, start, length) => {
     fc.pre(bytes.length > 0);
     const from = start % (8 * bytes.length);
@@ -25,10 +25,10 @@ test('bits are counted and found as in a string of zeros and ones', () => {
       equal(firstBit(bytes, from, to, wanted), at < 0 ? undefined : from + at);
     }
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
-test('the shorter operand is padded with zeros when values are combined', () => {
+test('the shorter operand is padded with zeros when values are combined', async () => {
   const operator = fc.constantFrom('and', 'or', 'xor');
   const property = fc.property(operator, value, value, (name, a, b) => {
     const expected = Array.from({ length: Math.max(a.length, b.length) }, (_, at) => {
@@ -37,5 +37,5 @@ test('the shorter operand is padded with zeros when values are combined', () => 
     });
     deepEqual([...combineBits(name, Buffer.from(a), b)], expected);
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });

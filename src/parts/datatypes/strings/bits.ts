@@ -34,7 +34,7 @@ export function firstBit(
 ): number | undefined {
   const view = viewOf(value);
   const skippedWord = wanted === 1 ? 0 : -1;
-  for (let bit = from; bit <= to; ) {
+  for (let bit = from; bit <= to;) {
     const at = bit >>> 3;
     if (bit % 32 === 0 && at + 4 <= value.length && view.getInt32(at) === skippedWord) bit += 32;
     else if ((((value[at] as number) >> (7 - (bit % 8))) & 1) === wanted) return bit;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { EDIT_NAMES, type Edit, evaluateEdit, validateEdit } from './edit.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from './long-double.ts';
@@ -18,8 +18,8 @@ const anyBefore = fc.option(
   { nil: undefined },
 );
 
-test('an Edit does not mutate the previous value and reports the correct new length', () => {
-  fc.assert(
+test('an Edit does not mutate the previous value and reports the correct new length', async () => {
+  await fc.assert(
     fc.property(anyEdit, anyBefore, (each, before) => {
       const copy = before && Buffer.from(before.value);
       const { next, answer } = evaluateEdit(each, before);
@@ -31,8 +31,8 @@ test('an Edit does not mutate the previous value and reports the correct new len
   );
 });
 
-test('an Edit is rejected before sending only if it is invalid for every value', () => {
-  fc.assert(
+test('an Edit is rejected before sending only if it is invalid for every value', async () => {
+  await fc.assert(
     fc.property(anyEdit, anyBefore, (each, before) => {
       const refusal = validateEdit(each);
       if (refusal !== undefined) assert.deepEqual(evaluateEdit(each, before).answer, refusal);

@@ -55,7 +55,7 @@ export interface Run {
 }
 
 export function* sparseRuns(value: Buffer): Generator<Run, void> {
-  for (let at = HEADER_BYTES; at < value.length; ) {
+  for (let at = HEADER_BYTES; at < value.length;) {
     const first = value[at++]!;
     if (first >= 0x80)
       yield { rank: ((first >> 2) & 31) + 1, length: (first & 3) + 1, isLong: false };
@@ -143,7 +143,7 @@ export class Registers {
     const { ranks } = this;
     const bytes = new Array<number>(HEADER_BYTES).fill(0);
     bytes[ENCODING_AT] = SPARSE;
-    for (let index = 0; index < REGISTER_COUNT; ) {
+    for (let index = 0; index < REGISTER_COUNT;) {
       const rank = ranks[index]!;
       const lengthMax = rank === 0 ? REGISTER_COUNT : SPARSE_REPEATS_MAX;
       let more = 0;

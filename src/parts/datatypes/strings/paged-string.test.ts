@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryPages } from '../../../../test/support/datatypes/test-pages.ts';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { type Edit, evaluateEdit, listReadRanges } from './edit.ts';
@@ -38,7 +38,7 @@ function editOf(name: Edit['name'], words: readonly (string | number)[]): Edit {
   return { kind: 'edit', name, words: words.map((word) => Buffer.from(String(word))) };
 }
 
-test('a paged string answers and changes like a flat buffer', () => {
+test('a paged string answers and changes like a flat buffer', async () => {
   const property = fc.property(fc.array(fc.tuple(edit, ranges), { maxLength: 12 }), (steps) => {
     const pages = new MemoryPages();
     let paged = PagedString.EMPTY;
@@ -55,10 +55,10 @@ test('a paged string answers and changes like a flat buffer', () => {
       ok(paged.read(wanted, pages).value.equals(cutExcerpt(flat, wanted).value));
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test('a builder that follows the edits of a string ends with the bytes of its last head', () => {
+test('a builder that follows all edits ends with the bytes of its last head', async () => {
   const steps = fc.array(fc.tuple(edit, fc.nat(4)), { maxLength: 8 });
   const property = fc.property(steps, fc.option(ranges, { nil: undefined }), (edits, wanted) => {
     const pages = new MemoryPages();
@@ -74,7 +74,7 @@ test('a builder that follows the edits of a string ends with the bytes of its la
     }
     ok(builder.finishFrom(pages).value.equals(wanted ? cutExcerpt(flat, wanted).value : flat));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('a head rejects the pages of a later edit', () => {
@@ -91,7 +91,7 @@ test('zeros take no pages, apart from the first chunk and its index page', (t) =
   equal(write.mock.callCount(), 2);
 });
 
-test('a damaged head or page is read or rejected', () => {
+test('a damaged head or page is read or rejected', async () => {
   const pages = new MemoryPages();
   const head = PagedString.EMPTY.edit(9_000, (value) => value.set([1, 2, 3], 0), pages);
   const nodes = [head, pages.read(1), pages.read(2)];
@@ -103,5 +103,5 @@ test('a damaged head or page is read or rejected', () => {
       );
     readOrExpectedError(read, ['BAD_BYTES']);
   });
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
 });

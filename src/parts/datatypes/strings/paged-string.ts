@@ -276,7 +276,7 @@ class ChunkPatches implements PatchTarget {
 
   set(source: ArrayLike<number>, from: number): void {
     const all = source instanceof Uint8Array ? source : Uint8Array.from(source);
-    for (let done = 0; done < all.length; ) {
+    for (let done = 0; done < all.length;) {
       const chunk = chunkAt(from + done);
       const offset = (from + done) % CHUNK_BYTES;
       const bytes = all.subarray(done, done + CHUNK_BYTES - offset);
@@ -303,7 +303,7 @@ class ChunkPatches implements PatchTarget {
 /** Returns the revision of the last edit in or below a node. */
 export function revisionOf(node: Buffer): number {
   let revision = 0;
-  for (const cell = new Cell(node); cell.next(); ) revision = Math.max(revision, revisionAt(cell));
+  for (const cell = new Cell(node); cell.next();) revision = Math.max(revision, revisionAt(cell));
   return revision;
 }
 
@@ -311,7 +311,7 @@ export function revisionOf(node: Buffer): number {
 export function childrenOf(node: Buffer): Map<PageNumber, number> {
   const children = new Map<PageNumber, number>();
   if (node[0] !== INNER) return children;
-  for (const cell = new Cell(node); cell.nextChild(); ) children.set(cell.page, revisionAt(cell));
+  for (const cell = new Cell(node); cell.nextChild();) children.set(cell.page, revisionAt(cell));
   return children;
 }
 

@@ -4,7 +4,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryPages, TINY_PAGES } from '../../../../test/support/datatypes/test-pages.ts';
 import { checkTrees } from '../../../../test/support/datatypes/test-tree-check.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
@@ -69,7 +69,7 @@ function apply({ kind, first, count, value }: Edit, tree: Tree, model: Map<strin
   }
 }
 
-test('no edit, undo or repeated run changes a reply or a logged node', () => {
+test('no edit, undo or repeated run changes a reply or a logged node', async () => {
   const ending = fc.constantFrom(
     'save',
     'save',
@@ -118,7 +118,7 @@ test('no edit, undo or repeated run changes a reply or a logged node', () => {
     equal(used.size, batches.stored.size);
     for (const [bytes, hex] of immutable) equal(bytes.toString('hex'), hex);
   });
-  fc.assert(property, casesOf(40));
+  await fc.assert(property, casesOf(40));
 });
 
 test('the commands of a batch copy a page at most twice', () => {

@@ -190,14 +190,14 @@ export function hasSingleChild(node: Buffer): boolean {
 export function childPagesOf(node: Buffer): PageNumber[] {
   const pages: PageNumber[] = [];
   if (isLeaf(node)) return pages;
-  for (const cell = new Cell(node); cell.nextChild(); ) pages.push(cell.page);
+  for (const cell = new Cell(node); cell.nextChild();) pages.push(cell.page);
   return pages;
 }
 
 /** Returns the offset of each cell, followed by the length of the node. */
 export function offsetsOf(node: Buffer): number[] {
   const offsets = [FIRST_CELL];
-  for (const cell = new Cell(node); cell.next(); ) offsets.push(cell.to);
+  for (const cell = new Cell(node); cell.next();) offsets.push(cell.to);
   return offsets;
 }
 

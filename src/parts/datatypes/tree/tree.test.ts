@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryPages, TINY_PAGES } from '../../../../test/support/datatypes/test-pages.ts';
 import { checkTrees } from '../../../../test/support/datatypes/test-tree-check.ts';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
@@ -45,7 +45,7 @@ const keyOf = (number: number) => Buffer.from(String(number).padStart(8, '0'));
 const scattered = (number: number) => keyOf((number * 7919) % 100_003);
 const valueLength = fc.oneof({ arbitrary: fc.nat(12), weight: 12 }, fc.nat(200));
 
-test('a sorted tree agrees with a sorted array', () => {
+test('a sorted tree agrees with a sorted array', async () => {
   const kind = fc.constantFrom('set', 'set', 'batch', 'batch', 'delete', 'delete', 'range');
   const step = fc.tuple(kind, fc.nat(400), fc.integer({ min: 1, max: 60 }), valueLength);
   const prefix = fc.constantFrom('', 'p'.repeat(40));
@@ -89,10 +89,10 @@ test('a sorted tree agrees with a sorted array', () => {
       });
     });
   });
-  fc.assert(property, casesOf(30));
+  await fc.assert(property, casesOf(30));
 });
 
-test('a sequence agrees with an array', () => {
+test('a sequence agrees with an array', async () => {
   const kind = fc.constantFrom('insert', 'insert', 'front', 'back', 'replace', 'remove', 'range');
   const step = fc.tuple(kind, fc.nat(5000), fc.oneof(fc.nat(4), fc.nat(500)), valueLength);
   const property = fc.property(fc.array(step, { size: 'medium' }), (steps) => {
@@ -125,7 +125,7 @@ test('a sequence agrees with an array', () => {
     stored.check();
     assert.deepEqual(stored.use((tree) => tree.slice()).map(text), model.map(text));
   });
-  fc.assert(property, casesOf(25));
+  await fc.assert(property, casesOf(25));
 });
 
 test('a queue keeps its size, and leaves no page behind', () => {
@@ -247,7 +247,7 @@ test('the check detects a wrong count', () => {
   assert.throws(() => checkTrees(stored.head, (page) => old.get(page)!), /as many elements/);
 });
 
-test('a damaged head or page is an error, and no crash', () => {
+test('a damaged head or page is an error, and no crash', async () => {
   const stored = new StoredTree(TINY_PAGES);
   stored.use((tree) => tree.append(numbered(400)));
   const samples = [stored.head, ...stored.pages.stored.values()];
@@ -255,5 +255,5 @@ test('a damaged head or page is an error, and no crash', () => {
     readOrExpectedError(() => pagesOfHead(head), ['BAD_BYTES']);
     readOrExpectedError(() => childPagesOf(page), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(300));
+  await fc.assert(property, casesOf(300));
 });

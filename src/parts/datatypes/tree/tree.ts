@@ -103,7 +103,7 @@ export class Tree {
   /** Like set() for entries with ascending keys, but descends only once to each leaf. */
   setAll(entries: readonly Entry[]): void {
     try {
-      for (let start = 0; start < entries.length; ) {
+      for (let start = 0; start < entries.length;) {
         const cell = this.seek(entries[start]!.key);
         const own = entriesOfLeaf(cell, entries, start);
         if (cell.from === cell.to) this.#editor().insert(cell, own);
@@ -135,7 +135,7 @@ export class Tree {
   rank(key: Buffer): number {
     const found = this.seek(key);
     let rank = countBefore(found.parent);
-    for (const cell = new Cell(found.node); cell.to < found.from && cell.next(); ) rank += 1;
+    for (const cell = new Cell(found.node); cell.to < found.from && cell.next();) rank += 1;
     return rank;
   }
 
@@ -216,7 +216,7 @@ export class Tree {
     assert(start >= 0 && end <= this.count, 'a removed range lies within the tree');
     const mayDetach = end - start > REMOVED_IN_PLACE_MAX;
     if (!mayDetach) this.#prefetchRange(this.#root.node, start, end);
-    for (const remaining = this.count - (end - start); this.count > remaining; ) {
+    for (const remaining = this.count - (end - start); this.count > remaining;) {
       const limit = this.count - remaining;
       const cell = this.#seekIndex(start, mayDetach ? limit : 0);
       if (isLeaf(cell.node)) this.#editor().remove(cell, limit);
@@ -239,7 +239,7 @@ export class Tree {
     const stop = Math.max(first, Math.min(end, this.count));
     checkHeld(stop - first);
     const items = new Array<Item>(stop - first);
-    for (let index = first; index < stop; ) {
+    for (let index = first; index < stop;) {
       const cell = this.#seekForScan(index, index, stop);
       do items[index - first] = read(cell, skipped);
       while (++index < stop && cell.next());
@@ -250,7 +250,7 @@ export class Tree {
   /** Like map() for all cells, without a result. */
   visitAll(visit: CellReader<void>, skipped: number): void {
     const { count } = this;
-    for (let index = 0; index < count; ) {
+    for (let index = 0; index < count;) {
       const cell = this.#seekForScan(index, index, count);
       do visit(cell, skipped);
       while (++index < count && cell.next());
@@ -260,7 +260,7 @@ export class Tree {
   /** Iterates over the cells of a range, for a caller that may stop early and does not edit. */
   *cells(start = 0, end = this.count): Generator<Cell, void> {
     const stop = Math.min(end, this.count);
-    for (let index = Math.max(start, 0); index < stop; ) {
+    for (let index = Math.max(start, 0); index < stop;) {
       const ahead = Math.max(READ_AHEAD_MIN, index - start);
       const cell = this.#seekForScan(index, index, Math.min(stop, index + ahead));
       do yield cell;
@@ -271,7 +271,7 @@ export class Tree {
   /** Iterates over the same cells as cells(), from the cell before `end` down to `start`. */
   *cellsReversed(start = 0, end = this.count): Generator<Cell, void> {
     const stop = Math.max(start, 0);
-    for (let index = Math.min(end, this.count); index > stop; ) {
+    for (let index = Math.min(end, this.count); index > stop;) {
       const ahead = Math.max(READ_AHEAD_MIN, Math.min(end, this.count) - index);
       const cell = this.#seekForScan(index - 1, Math.max(stop, index - ahead), index);
       const offsets = offsetsOf(cell.node);
@@ -286,7 +286,7 @@ export class Tree {
   /** Searches in linear time for a key without its first `skipped` bytes. */
   find(key: Buffer, skipped = 0): Cell | undefined {
     const { count } = this;
-    for (let index = 0; index < count; ) {
+    for (let index = 0; index < count;) {
       const cell = this.#seekForScan(index, index, count);
       do if (cell.hasKey(key, skipped)) return cell;
       while (++index < count && cell.next());
@@ -296,7 +296,7 @@ export class Tree {
 
   /** Starts to load the pages that lead to a key, and returns whether they can be read already. */
   prefetchKey(key: Buffer): boolean {
-    for (let { node } = this.#root; !isLeaf(node); ) {
+    for (let { node } = this.#root; !isLeaf(node);) {
       const { page } = moveToChild(new Cell(node), key);
       if (!this.#pages.prefetch(page)) return false;
       node = this.#pages.read(page);
@@ -324,7 +324,7 @@ export class Tree {
       }
       return;
     }
-    for (let start = 0, from = FIRST_CELL; start < entries.length; ) {
+    for (let start = 0, from = FIRST_CELL; start < entries.length;) {
       const cell = moveToChild(new Cell(node, from), entries[start]!.key);
       const own = entriesOfChild(cell, entries, start);
       this.#collect(this.#pages.read(cell.page), own, values);
@@ -334,7 +334,7 @@ export class Tree {
   }
 
   #prefetchKeys(node: Buffer, entries: readonly Entry[]): void {
-    for (let start = 0, from = FIRST_CELL; start < entries.length && !isLeaf(node); ) {
+    for (let start = 0, from = FIRST_CELL; start < entries.length && !isLeaf(node);) {
       const cell = moveToChild(new Cell(node, from), entries[start]!.key);
       const own = entriesOfChild(cell, entries, start);
       if (this.#pages.prefetch(cell.page)) this.#prefetchKeys(this.#pages.read(cell.page), own);
@@ -430,7 +430,7 @@ function countBefore(child: Cell | undefined): number {
   if (child === undefined) return 0;
   const { node, from, parent } = child;
   let count = countBefore(parent);
-  for (const cell = new Cell(node); cell.to < from && cell.nextChild(); ) count += cell.count;
+  for (const cell = new Cell(node); cell.to < from && cell.nextChild();) count += cell.count;
   return count;
 }
 

@@ -50,7 +50,7 @@ function firstMatch(subject: string, pattern: string, from: number): PatternMatc
 
 function findPlain(subject: string, needle: string, from: number): number {
   const prefix = needle.slice(0, NEEDLE_PREFIX_LENGTH);
-  for (let at = from; at + needle.length <= subject.length; ) {
+  for (let at = from; at + needle.length <= subject.length;) {
     const found = subject.slice(at, at + WINDOW_LENGTH + prefix.length).indexOf(prefix);
     const skipped = found < 0 ? Math.min(WINDOW_LENGTH, subject.length - at) : found;
     spend(40 + skipped + needle.length);
@@ -108,7 +108,7 @@ export function gsub(args: Values): Results {
   const result = new StringBuilder();
   let copiedTo = 0;
   let count = 0;
-  for (let from = 0; count < countMax && matcher.search(from, isAnchored ? 0 : subject.length); ) {
+  for (let from = 0; count < countMax && matcher.search(from, isAnchored ? 0 : subject.length);) {
     count++;
     result.add(subject.slice(copiedTo, matcher.start));
     if (isTemplate) expandTemplate(replacement, matcher, result);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { run } from '../../../../test/support/server/test-lua.ts';
@@ -32,17 +32,17 @@ it('the samples are valid', () => {
   for (const sample of SAMPLES) assert.equal(run(sample), undefined);
 });
 
-it('damaged source text never crashes the engine', () => {
+it('damaged source text never crashes the engine', async () => {
   const sources = mutants(SAMPLES.map((sample) => Buffer.from(sample)));
-  fc.assert(
+  await fc.assert(
     fc.property(sources, (bytes) => check(bytes.toString('latin1'))),
     casesOf(1_500),
   );
 });
 
-it('random token sequences never crash the engine', () => {
+it('random token sequences never crash the engine', async () => {
   const sequences = fc.array(fc.constantFrom(...TOKENS), { maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(sequences, (tokens) => check(tokens.join(' '))),
     casesOf(1_000),
   );

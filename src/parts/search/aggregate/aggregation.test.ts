@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AggregateRun, aggregate } from '../../../../test/support/search/aggregate-fixture.ts';
 import { SearchFixture, toBlob, toHash, toJson } from '../../../../test/support/search-fixture.ts';
 import { finish } from '../../datatypes/steps.ts';
@@ -278,7 +278,7 @@ test('bad steps are refused, and what Kvorum lacks is refused by name', () => {
   }
 });
 
-test('random arguments have a result, or are refused', () => {
+test('random arguments have a result, or are refused', async () => {
   const phrases =
     'LOAD *|LOAD 1 @at|LOAD 3 $..a AS price|GROUPBY 0|GROUPBY 1 @kind|GROUPBY 2 @x @price|' +
     'GROUPBY 0 REDUCE TOLIST 1 @kind AS x|GROUPBY 1 @kind REDUCE FIRST_VALUE 3 x BY x AS price|' +
@@ -295,7 +295,7 @@ test('random arguments have a result, or are refused', () => {
     }),
   ];
   let results = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(0, 1),
       fc.array(fc.oneof({ arbitrary: phrase, weight: 9 }, word), { maxLength: 6 }),

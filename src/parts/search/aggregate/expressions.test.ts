@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { aggregate } from '../../../../test/support/search/aggregate-fixture.ts';
 import { SearchFixture, toHash } from '../../../../test/support/search-fixture.ts';
@@ -128,9 +128,9 @@ test('the functions of time', () => {
   });
 });
 
-test('the calendar agrees with that of JavaScript, and parsing reverses formatting', () => {
+test('the calendar agrees with that of JavaScript, and parsing reverses formatting', async () => {
   const yearOf = (year: number) => Date.UTC(year) / 1_000;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: yearOf(1000), max: yearOf(9999) }), (seconds) => {
       const time = toCalendarTime(seconds);
       const date = new Date(seconds * 1_000);
@@ -182,7 +182,7 @@ test('a bad expression gets an error that names its cause', () => {
   throws(() => aggregate(fixture, '*', doublings), /too costly for one row/);
 });
 
-test('a random expression has a result, or is refused', () => {
+test('a random expression has a result, or is refused', async () => {
   const atom = fc.constantFrom(
     ...'@n @s @none @at NULL inf -1 0 2.5 1e308 "" "1,2" "%s%" "%F%" "%Y%c%-"'.split(' '),
   );
@@ -205,7 +205,7 @@ test('a random expression has a result, or is refused', () => {
   }));
   const samples = ['case(@n>=1 && !exists(@none), format("%s\\"", @a\\.b), -2^.5e1)'];
   const outcomes = { results: 0, refusals: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(tree, mutants(samples.map((text) => Buffer.from(text)))), (expression) => {
       try {
         evaluate(expression);

@@ -100,7 +100,7 @@ class GroupTable implements ReducerContext {
       return elements.length === 0 ? [null] : (elements as Cell[]);
     });
     const chosen = choices.map(() => 0);
-    for (let last = 0; last >= 0; ) {
+    for (let last = 0; last >= 0;) {
       this.add(
         choices.map((elements, at) => elements[chosen[at] as number]),
         row,

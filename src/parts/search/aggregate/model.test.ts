@@ -1,9 +1,9 @@
 // Compares random aggregations with a plain scan of a model, on hashes and on JSON, at once and in
 // batches. The model has its own rules: each step is generated as words and a function of a list.
 
-import { deepEqual, equal, ok, throws } from 'node:assert/strict';
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   AggregateRun,
   type PrintedRow,
@@ -233,7 +233,7 @@ function simplifyRow(row: ModelRow | PrintedRow): unknown {
 }
 
 /** Returns the number of aggregations that had several rows. */
-function compareWithModel(): number {
+async function compareWithModel(): Promise<number> {
   const write = fc.tuple(fc.integer({ min: 10, max: 60 }), fc.option(item, { freq: 6 }));
   const writes = fc.array(write, { minLength: 20, maxLength: 80, size: 'max' });
   const pipelines = fc.array(fc.tuple(pipeline, fc.integer({ min: 1, max: 9 })), {
@@ -241,7 +241,7 @@ function compareWithModel(): number {
     maxLength: 12,
   });
   let withSeveralRows = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.boolean(), writes, pipelines, (isJson, written, all) => {
       const fixture = createFixture(isJson);
       const model = new Map<string, ModelRow>();
@@ -277,12 +277,12 @@ function compareWithModel(): number {
   return withSeveralRows;
 }
 
-test('aggregations have the rows of a plain scan', () => {
-  const withSeveralRows = compareWithModel();
+test('aggregations have the rows of a plain scan', async () => {
+  const withSeveralRows = await compareWithModel();
   ok(withSeveralRows > 100, `${withSeveralRows} aggregations had several rows`);
 });
 
-test('canary: the comparison detects an index that passes off a cut value as the whole', (t) => {
+test('canary: the comparison detects a cut value that passes for the whole', async (t) => {
   const { takeFromIndex } = RowLoader.prototype;
   function takeCutValues(this: RowLoader, ...parameters: Parameters<typeof takeFromIndex>): Cell[] {
     const [store, , document] = parameters;
@@ -292,5 +292,5 @@ test('canary: the comparison detects an index that passes off a cut value as the
     return cells.map((cell, slot) => (slot === 2 && cell === UNREAD ? color : cell));
   }
   t.mock.method(RowLoader.prototype, 'takeFromIndex', takeCutValues);
-  throws(compareWithModel, /Property failed/);
+  await rejects(compareWithModel, /Property failed/);
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { EVERYTHING, put, removal } from '../../../../test/support/storage/test-engine.ts';
 import { type ByteSpan, ByteWriter } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
@@ -104,7 +104,7 @@ test('replay rejects a drop with an invalid slot range', () => {
   throws(() => replay(0, 16_384), bad);
 });
 
-test('replay of a random payload terminates and throws only BAD_BYTES', () => {
+test('replay of a random payload terminates and throws only BAD_BYTES', async () => {
   const bytes = fc.array(fc.constantFrom(0, 1, 2, 3, 4, 5, 127, 128, 255), { maxLength: 40 });
   const property = fc.property(bytes, (random) => {
     try {
@@ -113,5 +113,5 @@ test('replay of a random payload terminates and throws only BAD_BYTES', () => {
       ok(bad(error), String(error));
     }
   });
-  fc.assert(property, { numRuns: 3000 });
+  await fc.assert(property, { numRuns: 3000 });
 });

@@ -44,7 +44,7 @@ export async function verifySegment(
     const reader = new SegmentReader(file, number);
     checkSegmentHeader(await reader.header(), number);
     let reported = 0;
-    for (let offset = SEGMENT_HEADER_BYTES; offset < bytes; ) {
+    for (let offset = SEGMENT_HEADER_BYTES; offset < bytes;) {
       const payload = reader.batchInMemory(offset) ?? (await reader.batchAt(offset));
       if (payload === undefined) throw corruption(file.name, `the batch at ${offset} is damaged`);
       offset = reader.endOfBatch(payload, offset);

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { copyOf } from '../../../../test/support/storage/test-table.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { ChangeView } from '../change-view.ts';
@@ -213,7 +213,7 @@ function portionsOf(
   bytesMax: number,
 ): TableEntry[] {
   const entries: TableEntry[] = [];
-  for (let next: ScanRange | undefined = range; next !== undefined; ) {
+  for (let next: ScanRange | undefined = range; next !== undefined;) {
     const portion = memtable.scan(next, { entriesMax: most, bytesMax });
     ok(portion.entries.length <= most);
     const bytes = portion.entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
@@ -229,23 +229,23 @@ function bytesOf({ key, value }: TableEntry): number {
   return engineKeyOf(key).key.length + value.length;
 }
 
-test('short random operation sequences match a sorted-map model', () => {
+test('short random operation sequences match a sorted-map model', async () => {
   const property = fc.property(fc.array(steps, { maxLength: 60 }), (stream) => {
     const pair = new Pair();
     for (const step of stream) pair.run(step);
     pair.checkAll();
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
-test('random sequences of 10,000 operations match a sorted-map model', () => {
+test('random sequences of 10,000 operations match a sorted-map model', async () => {
   const streams = fc.array(steps, { minLength: 10_000, maxLength: 10_000, size: 'max' });
   const property = fc.property(fc.noShrink(streams), (stream) => {
     const pair = new Pair();
     for (const step of stream) pair.run(step);
     pair.checkAll();
   });
-  fc.assert(property, { numRuns: 3 });
+  await fc.assert(property, { numRuns: 3 });
 });
 
 /** Distinct keys of four shapes; some have long common prefixes. */

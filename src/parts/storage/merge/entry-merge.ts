@@ -61,7 +61,7 @@ export class EntryMerge implements MergeSource {
 
   /** Advances the run at this place in the heap, then others until the first entry is wanted. */
   #advance(first: number): MaybePromise<boolean> {
-    for (let at = first; at !== NONE; ) {
+    for (let at = first; at !== NONE;) {
       const hasEntry = (this.#runs[at] as Run).source.next();
       if (typeof hasEntry !== 'boolean') return this.#advanceLater(at, hasEntry);
       at = this.#reorder(at, hasEntry);

@@ -302,7 +302,7 @@ function file(number: number, bytes: number): NumberedFile {
 /** Returns `number@due` for each remaining step of a pass. */
 function steps(files: readonly NumberedFile[], from = PASS): string[] {
   const said: string[] = [];
-  for (let pass = from; ; ) {
+  for (let pass = from; ;) {
     const step = nextStep(pass, files, PERIOD);
     if (step.kind === 'end') return [...said, `end@${step.dueMs}`];
     said.push(`${step.file.number}@${step.dueMs}`);

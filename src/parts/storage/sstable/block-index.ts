@@ -171,7 +171,7 @@ export class BlockIndex {
   /** Returns the only piece that may contain `key`. */
   find(key: TableKey): number {
     let low = 0;
-    for (let high = this.count - 1; low < high; ) {
+    for (let high = this.count - 1; low < high;) {
       const middle = (low + high + 1) >>> 1;
       if (this.#isNotAbove(middle, key)) low = middle;
       else high = middle - 1;

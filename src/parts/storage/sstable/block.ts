@@ -153,7 +153,7 @@ export function entriesOf(block: Buffer, { lowest, highest }: InclusiveBounds = 
   const cursor = sharedCursor;
   const { entry } = cursor;
   cursor.pointAt(block);
-  for (let end = 0; cursor.next(); ) {
+  for (let end = 0; cursor.next();) {
     const { key, kind, sequence, value } = entry;
     if (highest !== undefined && compareTableKeys(key, highest) > 0) break;
     if (lowest !== undefined && compareTableKeys(key, lowest) < 0) continue;
@@ -177,7 +177,7 @@ function headOf(block: Buffer): { restarts: number; keysAt: number; keysEnd: num
 /** Total length of all keys, without prefix compression. */
 function keyBytesOf(block: Buffer, keysAt: number, keysEnd: number): number {
   let bytes = 0;
-  for (let at = keysAt; at < keysEnd; ) {
+  for (let at = keysAt; at < keysEnd;) {
     const shared = varintAt(block, at);
     at += varintLengthOf(shared);
     const suffix = varintAt(block, at);
@@ -193,7 +193,7 @@ function keyBytesOf(block: Buffer, keysAt: number, keysEnd: number): number {
 function lastRestartNotAbove(block: Buffer, restarts: number, key: TableKey): number {
   const keysAt = HEAD_BYTES + RESTART_BYTES * restarts;
   let low = 0;
-  for (let high = restarts - 1; low < high; ) {
+  for (let high = restarts - 1; low < high;) {
     const middle = (low + high + 1) >>> 1;
     // Skips the `shared` byte, which is 0 at a restart point.
     let at = keysAt + u16At(block, HEAD_BYTES + RESTART_BYTES * middle) + 1;

@@ -1,6 +1,6 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteSpan } from '../../../base/bytes.ts';
 import { BlockIndex, DirectoryWriter, INDEX_BLOCKS } from './block-index.ts';
 import { compactIndex, findInCompactIndex } from './compact-index.ts';
@@ -33,7 +33,7 @@ const blocks = fc.record({
   length: fc.oneof(fc.integer({ min: 4_000, max: 4_200 }), fc.integer({ min: 8, max: 2 ** 31 })),
 });
 
-test('a compact index finds the same block as the index', () => {
+test('a compact index finds the same block as the index', async () => {
   const lists = fc.uniqueArray(blocks, {
     selector: ({ text }) => text,
     minLength: 1,
@@ -56,7 +56,7 @@ test('a compact index finds the same block as the index', () => {
       deepEqual(found, index.extent(index.find(key)));
     }
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 test('a compact index of numbered keys takes at most 8 bytes a block', () => {

@@ -79,7 +79,7 @@ export function findInCompactIndex(
   let separatorLength = 0;
   /** Number of bytes that the key shares with the last separator, which is not above the key. */
   let matched = 0;
-  for (let at = from, end = from + indexBytes; at < end; ) {
+  for (let at = from, end = from + indexBytes; at < end;) {
     let gap = 0;
     let code = bytes[at++] as number;
     let difference = ((code - 1) >> 1) ^ -((code - 1) & 1);

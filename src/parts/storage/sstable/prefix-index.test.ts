@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { at } from '../../../../test/support/storage/test-engine.ts';
 import { drain, entry, lines, TestTables } from '../../../../test/support/storage/test-table.ts';
@@ -66,7 +66,7 @@ test('a cursor finds exactly the keys with a prefix, with an index and without',
   });
   const prefixes = fc.array(fc.tuple(key, fc.nat(20)), { minLength: 12, maxLength: 12 });
   const format = fc.constantFrom(6 as const, 7 as const, 7 as const);
-  const property = fc.asyncProperty(places, prefixes, format, async (places, prefixes, format) => {
+  const property = fc.property(places, prefixes, format, async (places, prefixes, format) => {
     const tests = new TestTables();
     const entries = entriesAt(places, 700);
     await tests.run(async () => {

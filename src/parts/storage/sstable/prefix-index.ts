@@ -134,7 +134,7 @@ export function findSlots(block: Buffer, section: SlotSpan, prefix: Buffer): Slo
 
 function decodeSections(directory: Buffer): Section[] {
   const sections: Section[] = [];
-  for (const reader = new ByteReader(directory); reader.left > 0; ) {
+  for (const reader = new ByteReader(directory); reader.left > 0;) {
     const keyspace = reader.u8();
     const fromSlot = reader.u16() as Slot;
     const toSlot = reader.u16() as Slot;
@@ -146,7 +146,7 @@ function decodeSections(directory: Buffer): Section[] {
 
 function decodeBlocks(section: Section, endMax: number): IndexBlock[] {
   const blocks: IndexBlock[] = [];
-  for (const reader = new ByteReader(section.blocks); reader.left > 0; ) {
+  for (const reader = new ByteReader(section.blocks); reader.left > 0;) {
     const block = { offset: reader.varint(), length: reader.varint(), firstKey: reader.bytes() };
     if (block.offset + block.length > endMax) throw badBytes('a block lies beyond its directory');
     blocks.push(block);

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   drain,
   entriesUpTo,
@@ -174,7 +174,7 @@ test('random bytes are rejected as a table', async () => {
   const tests = new TestTables();
   const bytes = fc.uint8Array({ maxLength: 200 });
   await fc.assert(
-    fc.asyncProperty(bytes, fc.boolean(), async (random, hasFooter) => {
+    fc.property(bytes, fc.boolean(), async (random, hasFooter) => {
       const footer = Buffer.alloc(hasFooter ? FOOTER_BYTES : 0);
       if (hasFooter) {
         // The footer gets a correct checksum, so that the parts before it are checked.
@@ -214,7 +214,7 @@ test('a record must be a value, a removal without a value, or a pointer', () => 
   }
 });
 
-test('parsers terminate on arbitrary bytes and throw only BAD_BYTES', () => {
+test('parsers terminate on arbitrary bytes and throw only BAD_BYTES', async () => {
   const parsers: Record<string, (bytes: Buffer) => unknown> = {
     index: (bytes) => checkIndex(bytes, 100),
     filter: checkPartition,
@@ -225,7 +225,7 @@ test('parsers terminate on arbitrary bytes and throw only BAD_BYTES', () => {
   const small = fc.array(fc.constantFrom(0, 1, 2, 3, 4, 10, 127, 128, 255), { maxLength: 60 });
   const bytes = fc.oneof(small, fc.array(fc.nat(255), { maxLength: 60 }));
   for (const [name, parse] of Object.entries(parsers)) {
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (random) => {
         try {
           parse(Buffer.from(random));

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   drain,
   entriesUpTo,
@@ -85,7 +85,7 @@ function noise(length: number): Buffer {
 
 test('lookups and range scans return exactly the entries that were written', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       tables,
       fc.array(keys, { maxLength: 20 }),
       fc.boolean(),

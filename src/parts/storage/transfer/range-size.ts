@@ -91,7 +91,7 @@ export async function findFirstPart(
     return { range: part, ...(await measureRange(data, part)) };
   };
   let low = 0;
-  for (let high = ends.length - 1; low < high; ) {
+  for (let high = ends.length - 1; low < high;) {
     const middle = (low + high) >>> 1;
     const { bytes, entries } = await measureUpTo(middle);
     if (bytes <= sizeMax.bytes && entries <= sizeMax.entries) high = middle;

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SimRandom } from '../../../../sim/world/sim-random.ts';
 import { TestValues } from '../../../../test/support/storage/test-values.ts';
 import { crc32 } from '../../../base/checksum.ts';
@@ -50,7 +50,7 @@ test('written values can be read back in any order', async () => {
     },
   );
   await fc.assert(
-    fc.asyncProperty(fc.array(bytes), async (values) => {
+    fc.property(fc.array(bytes), async (values) => {
       const tests = new TestValues();
       await tests.run(async () => {
         const pointers = await tests.writeValues(3, values);
@@ -194,7 +194,7 @@ test('a file with a newer format number is rejected', async () => {
   });
 });
 
-test('pointers survive a round trip, and malformed pointers are rejected', () => {
+test('pointers survive a round trip, and malformed pointers are rejected', async () => {
   const number = fc.maxSafeNat();
   const pointers = fc.record({
     file: number,
@@ -202,12 +202,12 @@ test('pointers survive a round trip, and malformed pointers are rejected', () =>
     pieceBytes: number,
     valueBytes: number,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(pointers, (pointer) => {
       deepEqual(decodePointer(encodePointer(pointer)), { ...pointer });
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       try {
         decodePointer(Buffer.from(bytes));

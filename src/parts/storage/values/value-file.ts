@@ -90,7 +90,7 @@ export class ValueFile {
   async verify(onRead: (bytes: number) => void | Promise<void> = () => undefined): Promise<void> {
     const { recordsBytes, records } = await this.#file.use((file) => readFooter(file, this.number));
     let found = 0;
-    for (let at = 0, wanted = VERIFY_BYTES; at < recordsBytes; ) {
+    for (let at = 0, wanted = VERIFY_BYTES; at < recordsBytes;) {
       const length = Math.min(wanted, recordsBytes - at);
       const bytes = await this.#file.read(at, length);
       await onRead(bytes.length);

@@ -356,7 +356,7 @@ export class CollectionKeys {
     const source = this.#execution.pagesOf(from, id);
     if (isMove && source.moveTo(to)) return value;
     const target = this.#execution.pagesOf(to, NO_PAGES);
-    for (let level = pagesOfHead(head); level.length > 0; ) {
+    for (let level = pagesOfHead(head); level.length > 0;) {
       for (const number of level) source.prefetch(number);
       level = level.flatMap((number) => {
         const page = stableBytes(source.read(number));

@@ -1,6 +1,6 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { predictChannels } from './script-channels.ts';
 import { CompiledScripts, runProgram } from './script-engine.ts';
 import type { ScriptHost } from './script-host.ts';
@@ -119,7 +119,7 @@ test('a script that chooses among other commands does not publish', () => {
   for (const source of sources) deepEqual(predict(source), [], source);
 });
 
-test('the prediction covers each message that a random script publishes', () => {
+test('the prediction covers each message that a random script publishes', async () => {
   const leaves = ["'PUB'", "'LISH'", "'publish'", "'s'", 'nil', 'a', 'b', 'ARGV[2]', 'KEYS[1]'];
   const { word } = fc.letrec<{ word: string }>((tie) => {
     const join = (operator: string) => {
@@ -142,7 +142,7 @@ test('the prediction covers each message that a random script publishes', () => 
   const prelude = `local run, a, b = redis.pcall, 'PUBLISH', 'GET'
     local function send(a, b) run(a, b, 1) end`;
   let messageCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(statement, { maxLength: 6 }), (statements) => {
       const source = [prelude, ...statements].join('\n');
       const predicted = predict(source);

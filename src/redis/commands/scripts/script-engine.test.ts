@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { evaluate, PLAIN_HOST } from '../../../../test/differential/test-redis-comparison.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { Reply } from '../replies/reply.ts';
@@ -35,11 +35,11 @@ const { reply } = fc.letrec<{ reply: Reply }>((tie) => ({
   ),
 }));
 
-it('a script that returns the reply of a command returns it unchanged', () => {
+it('a script that returns the reply of a command returns it unchanged', async () => {
   const property = fc.property(reply, (expected) => {
     assert.deepEqual(run('redis.setresp(3) return redis.pcall("X")', expected), expected);
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });
 
 it('maps, sets, doubles and null have their own forms in RESP3 only', () => {

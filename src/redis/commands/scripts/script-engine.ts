@@ -176,8 +176,7 @@ function continueProgram(run: ContinueRun, input: RunInput, tables: ArgumentTabl
 
 /** The functions that a library declares (a script has none), or the text of an error reply. */
 export type CheckResult =
-  | { readonly functions: readonly FunctionDeclaration[] }
-  | { readonly problem: string };
+  { readonly functions: readonly FunctionDeclaration[] } | { readonly problem: string };
 
 /**
  * Compiles a script or a library, and runs the top-level code of a library. Propagates exceptions

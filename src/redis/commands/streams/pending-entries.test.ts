@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryPages, TINY_PAGES } from '../../../../test/support/datatypes/test-pages.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
@@ -30,7 +30,7 @@ function search(group: ConsumerGroup, count: number, idleMsMin: number): bigint[
   return finish(findClaimable(group, { nowMs: 100 }, { count, idleMsMin })).map(({ id }) => id);
 }
 
-test('released entries are claimed first, and then the longest idle', () => {
+test('released entries are claimed first, and then the longest idle', async () => {
   const step = fc.tuple(fc.nat(9), fc.bigInt(1n, 20n), fc.nat(100));
   const run = fc.property(fc.array(step, { minLength: 30, maxLength: 80 }), (steps) => {
     const collection = Collection.create('stream', new MemoryPages(), TINY_PAGES);
@@ -60,7 +60,7 @@ test('released entries are claimed first, and then the longest idle', () => {
     group.destroy();
     equal(collection.hasTree(7), false);
   });
-  fc.assert(run, casesOf(50));
+  await fc.assert(run, casesOf(50));
 });
 
 test('a search reads few pages, however many entries are pending or deleted', () => {

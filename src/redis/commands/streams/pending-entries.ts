@@ -157,7 +157,7 @@ export function* findClaimable(
     yield;
   }
   const found: PendingEntry[] = [];
-  for (let removed = 0; found.length < count && removed < INDEX_CHANGES_MAX; ) {
+  for (let removed = 0; found.length < count && removed < INDEX_CHANGES_MAX;) {
     const wanted = Math.min(SEARCH_STEP, count - found.length + removed);
     const idle = idleIndex.slice(found.length, wanted).filter(claimableAt(nowMs, idleMsMin));
     const ids = idle.map(({ id }) => id);

@@ -1,6 +1,6 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { encodePayload } from '../../../dynamo/protocol/payload.ts';
@@ -90,7 +90,7 @@ test('transactions, their commands and their results are decoded as they were en
   deepEqual(RESULTS.map(encodePayload).map(resultOf), RESULTS);
 });
 
-test('malformed transactions and results are rejected with BAD_BYTES', () => {
+test('malformed transactions and results are rejected with BAD_BYTES', async () => {
   const decoders = [
     [ENCODED, messageOf],
     [RESULTS.map(encodePayload), resultOf],
@@ -100,6 +100,6 @@ test('malformed transactions and results are rejected with BAD_BYTES', () => {
     const property = fc.property(mutants(samples), (bytes) => {
       readOrExpectedError(() => decode(bytes), ['BAD_BYTES']);
     });
-    fc.assert(property, { numRuns: 500 });
+    await fc.assert(property, { numRuns: 500 });
   }
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Scope } from '../../sessions/listener.ts';
 import { countOf, type Listener } from '../../sessions/listener.ts';
 import { CHANNEL_BYTES_MAX, Channels, type SubscriptionLimits } from './channels.ts';
@@ -82,14 +82,14 @@ test('channel names are long enough for the keyspace events of the longest key',
   throws(() => new Channels().join(newListener(), 'channels', tooLong), /the maximum is 17408/);
 });
 
-test('after any history, a message reaches its subscribers and all quota is released', () => {
+test('after any history, a message reaches its subscribers and all quota is released', async () => {
   const step = fc.record({
     isJoin: fc.boolean(),
     client: fc.nat(2),
     scope: fc.constantFrom<Scope>('channels', 'patterns'),
     names: fc.array(fc.constantFrom('a', 'b', '*', '*a*', '*b*', '*c*'), { maxLength: 3 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
       const channels = new Channels(LIMITS);
       const listeners = [newListener(), newListener(), newListener()];

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -48,7 +48,7 @@ test('a predecessor that has arrived during a round waits for the next round', (
   deepEqual(timesOf(release(order)), [10, 20, 30]);
 });
 
-test('each key keeps its order, whatever the connections require', () => {
+test('each key keeps its order, whatever the connections require', async () => {
   const keyIds = fc.uniqueArray(fc.nat(3), { maxLength: 2 });
   const writes = fc.array(fc.tuple(fc.nat(3), fc.nat(20), keyIds), { maxLength: 30 });
   const property = fc.property(writes, (tuples) => {
@@ -62,7 +62,7 @@ test('each key keeps its order, whatever the connections require', () => {
       );
     }
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });
 
 test('keys whose ranks contradict each other hold up nothing', () => {
@@ -75,7 +75,7 @@ test('keys whose ranks contradict each other hold up nothing', () => {
   equal(deliverAll([crossing(1, 2), crossing(2, 1)]).length, 2);
 });
 
-test('a publication keeps its bytes on the wire, and a malformed one is rejected', () => {
+test('a publication keeps its bytes on the wire, and a malformed one is rejected', async () => {
   const message = { scope: 'channels', channel: Buffer.from('a'), text: Buffer.from('b') } as const;
   const publication = { connection: 5, ranks: write(5, 6, 7).ranks, message, isCounted: true };
   const w = new ByteWriter();
@@ -85,5 +85,5 @@ test('a publication keeps its bytes on the wire, and a malformed one is rejected
   const property = fc.property(mutants([w.view()]), (bytes) => {
     readOrExpectedError(() => PUBLICATION.read(new ByteReader(bytes)), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });

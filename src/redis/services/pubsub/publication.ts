@@ -85,6 +85,6 @@ export const PUBLICATION: Codec<Publication> = {
 /** Decodes the publications of a batch, whose buffers are views of `bytes`. Throws BAD_BYTES. */
 export function decodePublications(bytes: Buffer): Publication[] {
   const publications: Publication[] = [];
-  for (const r = new ByteReader(bytes); r.left > 0; ) publications.push(PUBLICATION.read(r));
+  for (const r = new ByteReader(bytes); r.left > 0;) publications.push(PUBLICATION.read(r));
   return publications;
 }

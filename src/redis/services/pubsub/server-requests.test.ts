@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { callLink } from '../../../../test/support/server/test-peer-call.ts';
@@ -62,11 +62,11 @@ it('counts are added up, and names are collected', () => {
   assert.deepEqual([...allNames(['news'], [names, names])], [news, other, other]);
 });
 
-it('a malformed request is rejected', () => {
+it('a malformed request is rejected', async () => {
   const samples = Object.values(REQUESTS).map(({ bytes }) => bytes);
   const property = fc.property(mutants(samples), (request) => {
     const { link } = listening(['channels', news]);
     readOrExpectedError(() => link.respond(request), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(1_000));
+  await fc.assert(property, casesOf(1_000));
 });

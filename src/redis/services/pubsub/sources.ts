@@ -331,7 +331,7 @@ export class Sources {
   /** Asks a node on each path. Resolves with undefined if it is unreachable. */
   async #request(node: number, slotIds: readonly number[]): Promise<Confirmation | undefined> {
     const request = CONFIRM.encode({ requester: this.#servers.number, slotIds });
-    for (let failureCount = 0; failureCount < ATTEMPTS_MAX; ) {
+    for (let failureCount = 0; failureCount < ATTEMPTS_MAX;) {
       const wasDown = this.#findState(node) === 'down';
       const confirmation = await this.#detours.request(node, request);
       if (confirmation !== undefined) return confirmation;

@@ -1,6 +1,6 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { type Listener, SCOPES } from '../../sessions/listener.ts';
@@ -15,7 +15,7 @@ const NAMES = [
   ...['1*', '__keyevent@0__:set'].map((name) => Buffer.from(name)),
 ];
 
-test('a summary misses no receiver, and a count that it calls complete is exact', () => {
+test('a summary misses no receiver, and a count that it calls complete is exact', async () => {
   const step = fc.tuple(
     fc.nat(3),
     fc.nat(1),
@@ -45,7 +45,7 @@ test('a summary misses no receiver, and a count that it calls complete is exact'
     for (const listener of listeners) channels.leaveAll(listener);
     equal(announced.length, 0);
   });
-  fc.assert(property, casesOf(60));
+  await fc.assert(property, casesOf(60));
   ok(incompleteCount > 0);
 });
 
@@ -58,11 +58,11 @@ test('many channels keep the summary small, and attract no keyspace events', () 
   equal(new SubscriptionSummary(channels.summary()).mayReceive(event), false);
 });
 
-test('a malformed summary is rejected', () => {
+test('a malformed summary is rejected', async () => {
   const channels = new Channels();
   for (const scope of SCOPES) channels.joinAll(newListener(), scope, NAMES.slice(-2));
   const property = fc.property(mutants([channels.summary()]), (bytes) => {
     readOrExpectedError(() => new SubscriptionSummary(bytes), ['BAD_BYTES', 'VALUE_TOO_LARGE']);
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
 });

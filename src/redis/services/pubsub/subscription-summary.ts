@@ -100,7 +100,7 @@ export class SubscriptionSummary {
 
   /** Keeps views of `encoded`. Throws BAD_BYTES, or VALUE_TOO_LARGE for an oversized pattern. */
   constructor(encoded: Buffer) {
-    for (const r = new ByteReader(encoded); r.left > 0; ) {
+    for (const r = new ByteReader(encoded); r.left > 0;) {
       const tag = r.u8();
       const bytes = r.bytes();
       const count = r.varint();

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Glob } from '../../../base/glob.ts';
 import {
   addTopic,
@@ -24,7 +24,7 @@ function isAffected(topics: Topics, pattern: string): boolean {
   return topics.some((topic) => mayMatch({ name, glob: new Glob(name) }, topic));
 }
 
-test('a bounded list of topics covers each added channel, and each pattern that matches it', () => {
+test('a bounded list covers each added channel, and each pattern that matches it', async () => {
   const word = fc.string({ unit: fc.constantFrom(...'abc:'), maxLength: 8 });
   const prefix = fc.constantFrom('', 'a'.repeat(198), '__keyspace@0__:', '__keyevent@1__:');
   const name = fc.tuple(prefix, word).map((parts) => parts.join(''));
@@ -40,7 +40,7 @@ test('a bounded list of topics covers each added channel, and each pattern that 
       }
     }
   });
-  fc.assert(property, { numRuns: 30 });
+  await fc.assert(property, { numRuns: 30 });
 });
 
 test('many similar channels do not widen to other channels', () => {

@@ -1,6 +1,6 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { EXCHANGE_REPORTS, type SentinelReport } from './sentinel-report.ts';
@@ -20,10 +20,10 @@ test('a report survives its encoding', () => {
   deepEqual(decodeReport(encodeReport(REPORT)), REPORT);
 });
 
-test('damaged bytes are rejected, or yield a report that can be encoded again', () => {
+test('damaged bytes are rejected, or yield a report that can be encoded again', async () => {
   const property = fc.property(mutants([encodeReport(REPORT)]), (bytes) => {
     const report = readOrExpectedError(() => decodeReport(bytes), ['BAD_BYTES']);
     if (report !== undefined) deepEqual(decodeReport(encodeReport(report)), report);
   });
-  fc.assert(property, { numRuns: 2_000 });
+  await fc.assert(property, { numRuns: 2_000 });
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { callLink } from '../../../../test/support/server/test-peer-call.ts';
@@ -166,5 +166,5 @@ it('a malformed message is rejected', async () => {
     if (request[0] !== 5 && request[0] !== 6) return;
     readOrExpectedError(() => a.receiver.respond(request), ['BAD_BYTES']);
   });
-  fc.assert(property, casesOf(1_000));
+  await fc.assert(property, casesOf(1_000));
 });

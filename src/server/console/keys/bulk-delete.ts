@@ -27,7 +27,7 @@ interface BulkDeleteProps {
 }
 
 async function* scanAll(keyspace: string, match: string, signal: AbortSignal) {
-  for (let cursor: string | null | undefined; cursor !== null; ) {
+  for (let cursor: string | null | undefined; cursor !== null;) {
     const page = await listKeys(keyspace, { match, cursor, signal });
     cursor = page.next;
     yield { keys: page.keys, share: scannedShare(cursor) };

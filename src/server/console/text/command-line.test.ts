@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { joinWords, splitWords } from './command-words.ts';
 import { formatReply, parseReplies } from './replies.ts';
 import { bytesOfText } from './value-text.ts';
@@ -15,11 +15,13 @@ test('a line is split as redis-cli splits it', () => {
   for (const line of ['get "a', "get 'a", 'get "a"b', 'get "a\\"']) equal(split(line), undefined);
 });
 
-test('any words survive quoting, and any line is split or rejected', () => {
+test('any words survive quoting, and any line is split or rejected', async () => {
   const word = fc.oneof(fc.uint8Array(), fc.string({ unit: 'binary' }).map(bytesOfText));
-  fc.assert(fc.property(fc.array(word), (words) => deepEqual(splitWords(joinWords(words)), words)));
+  await fc.assert(
+    fc.property(fc.array(word), (words) => deepEqual(splitWords(joinWords(words)), words)),
+  );
   const lines = textOfParts('"', "'", '\\', ' ', 'x', 'f', '😀');
-  fc.assert(fc.property(lines, (line) => (splitWords(line)?.length ?? 0) <= line.length));
+  await fc.assert(fc.property(lines, (line) => (splitWords(line)?.length ?? 0) <= line.length));
 });
 
 test('replies are shown as redis-cli shows them', () => {
@@ -30,7 +32,7 @@ test('replies are shown as redis-cli shows them', () => {
   ]);
 });
 
-test('malformed replies are rejected with a SyntaxError', () => {
+test('malformed replies are rejected with a SyntaxError', async () => {
   const replies = textOfParts('*', '$', ':', '+', '-', '1', '9999999999', '\r\n', '*1\r\n');
   const check = (text: string) => {
     try {
@@ -39,5 +41,5 @@ test('malformed replies are rejected with a SyntaxError', () => {
       ok(error instanceof SyntaxError, String(error));
     }
   };
-  fc.assert(fc.property(replies, check));
+  await fc.assert(fc.property(replies, check));
 });

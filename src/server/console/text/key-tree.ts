@@ -127,7 +127,7 @@ export class KeyTree<Key extends Named> {
     const separator = this.#separator;
     const prefixes: string[] = [];
     if (separator === undefined || encoding !== 'utf8') return prefixes;
-    for (let end = key.indexOf(separator); end >= 0 && prefixes.length < DEPTH_MAX; ) {
+    for (let end = key.indexOf(separator); end >= 0 && prefixes.length < DEPTH_MAX;) {
       prefixes.push(key.slice(0, end + separator.length));
       end = key.indexOf(separator, end + separator.length);
     }

@@ -4,12 +4,7 @@ import { quoteWord } from './command-words.ts';
 
 /** A bulk string is its bytes. An integer is a bigint, so that it keeps all its digits. */
 export type Reply =
-  | Uint8Array
-  | bigint
-  | null
-  | { readonly status: string }
-  | { readonly error: string }
-  | Reply[];
+  Uint8Array | bigint | null | { readonly status: string } | { readonly error: string } | Reply[];
 
 const LINE_FEED = 10;
 /** Deeper replies are rejected. Scripts can return at most this depth. */

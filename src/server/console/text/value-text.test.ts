@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   bytesOfText,
   detectLineEnding,
@@ -13,8 +13,8 @@ import {
   visiblePieces,
 } from './value-text.ts';
 
-test('JSON gets a line for each value, as JSON.stringify() would write it', () => {
-  fc.assert(
+test('JSON gets a line for each value, as JSON.stringify() would write it', async () => {
+  await fc.assert(
     fc.property(fc.json({ maxDepth: 4 }), fc.constantFrom(undefined, 1, '\t'), (text, space) => {
       const value = JSON.parse(text);
       const spaced = JSON.stringify(value, undefined, space);

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { Problem } from '../problem.ts';
 import { type BodyForm, checkBody, STEP_BYTES, parseCommands as scan } from './command-json.ts';
@@ -84,7 +84,7 @@ test('a character that spans a pause is read intact', () => {
   }
 });
 
-test('arbitrary bytes are parsed as by JSON.parse(), or rejected as a bad request', () => {
+test('arbitrary bytes are parsed as by JSON.parse(), or rejected as a bad request', async () => {
   const samples = ['[["SET","a\\n\\u00e9","b","EX",60]]', '[["GET","a"], ["SET",true,1.5e3]]'];
   const isCommand = (value: unknown) => {
     const isFlat = Array.isArray(value) && value.every((word) => typeof word !== 'object');
@@ -98,7 +98,7 @@ test('arbitrary bytes are parsed as by JSON.parse(), or rejected as a bad reques
       return undefined;
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(mutants(samples.map((each) => Buffer.from(each))), (body) => {
       const expected = expectedOf(body);
       if (expected === undefined) return throws(() => parseCommandList(body), isBadRequest);

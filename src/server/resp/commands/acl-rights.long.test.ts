@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { TestRedisServer } from '../../../../test/differential/test-redis-server.ts';
 import { TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
@@ -46,7 +46,7 @@ it('ACL DRYRUN replies as redis-server does, for any rules', requires('redis7'),
   try {
     const rules = fc.array(word, { minLength: 1, maxLength: 8 });
     await fc.assert(
-      fc.asyncProperty(rules, async (words) => {
+      fc.property(rules, async (words) => {
         const set = ['ACL', 'SETUSER', 'u', 'reset'].map((each) => Buffer.from(each));
         await runOnBoth(set);
         // A rule that both servers reject leaves the user unchanged.

@@ -54,7 +54,7 @@ export function parseClientFilter(
   const tests: SessionPredicate[] = [];
   let skipsCaller = action === 'kill';
   let namesClients = false;
-  for (let at = 0; at < words.length; ) {
+  for (let at = 0; at < words.length;) {
     const typed = (words[at++] as Buffer).toString('latin1').toLowerCase();
     const name = typed.replace(/^not-/, '');
     const isNegated = name !== typed;

@@ -217,7 +217,7 @@ async function digestOfAll(call: ClientCall): Promise<Reply> {
   const all = new ContentDigest('hash');
   for (const { number: keyspace, database = keyspace } of call.store.keyspaces) {
     const inKeyspace = { ...call, keyspace };
-    for (let from: KeyPosition | undefined = { slot: 0 as Slot }; from !== undefined; ) {
+    for (let from: KeyPosition | undefined = { slot: 0 as Slot }; from !== undefined;) {
       const page = await call.store.listKeys({ keyspace, from, count: PAGE_KEYS });
       if (page.kind === 'no-answer') return readFailedReply(page);
       for (const field of page.keys) {

@@ -189,7 +189,7 @@ async function addLibraries(
   added: readonly Library[],
   mayReplace: boolean,
 ): Promise<Reply> {
-  for (let texts = call.store.libraries; ; ) {
+  for (let texts = call.store.libraries; ;) {
     const present = await call.server.scripts.libraries.list(texts);
     const byText = new Map(present.map((library) => [textOf(library), library]));
     try {

@@ -103,7 +103,7 @@ function parseScanOptions(words: readonly Buffer[]): Options | undefined {
   let count = COUNT_DEFAULT;
   let pattern: Buffer | undefined;
   let slots: readonly [number, number] | undefined;
-  for (let at = 0; at < words.length; ) {
+  for (let at = 0; at < words.length;) {
     const option = (words[at] as Buffer).toString('latin1').toLowerCase();
     const [first, second] = words.slice(at + 1, at + 3).map((word) => Number(integer64(word)));
     if (option === 'count' && first !== undefined && first >= 1) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
@@ -133,7 +133,7 @@ describe('the cursor', () => {
     };
     const positions = fc.record(fields, { requiredKeys: ['slot'], noNullPrototype: true });
     await fc.assert(
-      fc.asyncProperty(positions, async (position) => {
+      fc.property(positions, async (position) => {
         const cursor = Number(issueCursor(call, position as KeyPosition, 0));
         assert.ok(cursor > 0 && Number.isSafeInteger(cursor));
         assert.deepEqual(await resolveCursor(call, cursor), position);

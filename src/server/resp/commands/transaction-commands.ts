@@ -128,7 +128,7 @@ async function watch(call: ClientCall): Promise<Reply> {
   const stream = {};
   const read = async (key: Buffer) => store.get({ keyspace, key, stream, ranges: NO_RANGES });
   const slices = new TimeSlices(server.clock);
-  for (let from = 1; from < args.length; ) {
+  for (let from = 1; from < args.length;) {
     // The first read must take its permit at once, because the command has just been admitted.
     const tick = slices.next();
     if (tick !== undefined) await tick;

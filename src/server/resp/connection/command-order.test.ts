@@ -1,6 +1,6 @@
 import { strict as assert } from 'node:assert';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type Claim, ClientCommand } from '../../../redis/routing/client-command.ts';
 import { CommandOrder, RUNNING_QUERIES_MAX } from './command-order.ts';
 
@@ -106,7 +106,7 @@ describe('CommandOrder', () => {
     assert.equal(driver.started.length, RUNNING_QUERIES_MAX + 1);
   });
 
-  test('in any completion order, no command is lost and conflicting ones never overlap', () => {
+  test('in any completion order, no command is lost or overlaps a conflicting one', async () => {
     const key = fc.constantFrom('a', 'b', 'c');
     const keyed = fc
       .tuple(fc.constantFrom('r', 'w', 'o'), key, key)
@@ -132,7 +132,7 @@ describe('CommandOrder', () => {
       assert.ok(driver.order.isIdle);
       assertOrder(driver.started, commands);
     });
-    fc.assert(property, { numRuns: 3_000 });
+    await fc.assert(property, { numRuns: 3_000 });
   });
 });
 

@@ -1,6 +1,6 @@
 import { strict as assert } from 'node:assert';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { keyHash } from '../../../redis/commands/command-keys.ts';
 import { KeyGroups, type Link } from './key-groups.ts';
 
@@ -8,7 +8,7 @@ interface Group extends Link<Group> {
   readonly name: string;
 }
 
-test('KeyGroups behaves like a Map under any sequence of additions and removals', () => {
+test('KeyGroups behaves like a Map under any sequence of additions and removals', async () => {
   const step = fc.tuple(fc.boolean(), fc.nat(300));
   const property = fc.property(fc.array(step, { maxLength: 600 }), fc.nat(), (steps, seed) => {
     const groups = new KeyGroups<Group>(seed);
@@ -28,7 +28,7 @@ test('KeyGroups behaves like a Map under any sequence of additions and removals'
     }
     for (const [hash, group] of model) assert.equal(groups.find(hash), group);
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 test('a hundred thousand typical keys have few hash collisions', () => {

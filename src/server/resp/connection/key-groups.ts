@@ -71,7 +71,7 @@ export class KeyGroups<Group extends Link<Group>> {
     this.#shift = 32 - log2;
     this.#buckets = new Array<Group | undefined>(2 ** log2).fill(undefined);
     for (const first of old) {
-      for (let group = first; group !== undefined; ) {
+      for (let group = first; group !== undefined;) {
         const { nextInBucket } = group;
         this.#link(group);
         group = nextInBucket;

@@ -5,7 +5,7 @@ import { deepEqual, equal, match } from 'node:assert/strict';
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { testServer } from '../../../../test/support/server/test-connection.ts';
 import {
   TestPlainRequests,
@@ -178,7 +178,7 @@ describe('a pipeline on the fast path', () => {
     client.plain.takes = () => takes === 'all' || (takes === 'some' && choose(5) > 0);
     client.plain.isWrong = () => choose(3) === 0;
     client.plain.isFinal = () => choose(3) === 0;
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const end = at + 1 + choose(choose(3) === 0 ? 40 : 5_000);
       client.receive(bytes.subarray(at, end));
       at = end;
@@ -194,7 +194,7 @@ describe('a pipeline on the fast path', () => {
   it('replies as the regular path does, in any confirmation order', async () => {
     const choices = fc.array(fc.nat(10_000), { minLength: 1, maxLength: 50 });
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         pipeline,
         choices,
         fc.constantFrom('all', 'some'),

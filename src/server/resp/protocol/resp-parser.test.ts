@@ -1,6 +1,6 @@
 import { strict as assert } from 'node:assert';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { ByteSpan } from '../../../base/bytes.ts';
@@ -301,7 +301,7 @@ const token = fc.oneof(
 );
 
 describe('RespParser against a naive model', () => {
-  test('agrees for any bytes in any chunking', () => {
+  test('agrees for any bytes in any chunking', async () => {
     const input = fc.array(token, { maxLength: 30 }).map((parts) => parts.join(''));
     const cuts = fc.array(fc.nat(200), { maxLength: 8 });
     const property = fc.property(input, cuts, (text, at) => {
@@ -313,7 +313,7 @@ describe('RespParser against a naive model', () => {
       const expected = { commands, ...(error === undefined ? {} : { error }) };
       assert.deepEqual(parse(chunks.filter((chunk) => chunk.length > 0)), expected);
     });
-    fc.assert(property, { numRuns: 20_000 });
+    await fc.assert(property, { numRuns: 20_000 });
   });
 });
 
@@ -418,14 +418,14 @@ describe('findPlain', () => {
     });
   }
 
-  test('returns the same as next(), wherever the input is split', () => {
+  test('returns the same as next(), wherever the input is split', async () => {
     const sample = Buffer.from(
       '*3\r\n$3\r\nSET\r\n$2\r\nab\r\n$3\r\nxyz\r\n*2\r\n$3\r\nget\r\n$1\r\nc\r\n' +
         '*4\r\n$5\r\nSETEX\r\n$1\r\na\r\n$2\r\n15\r\n$1\r\nb\r\n' +
         '*2\r\n$3\r\nDEL\r\n$1\r\na\r\n*2\r\n$6\r\nunlink\r\n$1\r\na\r\n',
     );
     const cuts = fc.array(fc.nat(100), { maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(mutants([sample]), cuts, (bytes, offsets) => {
         const chunks: Buffer[] = [];
         let from = 0;

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { RespParser } from './resp-parser.ts';
@@ -17,7 +17,7 @@ test('only one complete array of bulk strings is a single command', () => {
     equal(isSingleCommand(Buffer.from(text)), false, text);
 });
 
-test('the parser finds no second command in what passes as a single command', () => {
+test('the parser finds no second command in what passes as a single command', async () => {
   const samples = [GET, SET, GET + GET, `${GET}PING\r\n`].map((text) => Buffer.from(text));
   const check = (bytes: Buffer) => {
     if (!isSingleCommand(bytes)) return;
@@ -26,5 +26,5 @@ test('the parser finds no second command in what passes as a single command', ()
     parser.next();
     deepEqual(parser.next(), undefined);
   };
-  fc.assert(fc.property(mutants(samples), check), casesOf(2_000));
+  await fc.assert(fc.property(mutants(samples), check), casesOf(2_000));
 });

@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expectCode, mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { selectBackup } from '../restore/select-backup.ts';
 import { type Manifest, timeOf } from './backup-directory.ts';
@@ -59,7 +59,7 @@ test('a manifest without a checksum is compared with itself and with its files',
   }
 });
 
-test('a manifest with a checksum is read unchanged or not at all', (t) => {
+test('a manifest with a checksum is read unchanged or not at all', async (t) => {
   const { text } = unpack(t);
   const manifest = addChecksum({ ...parseManifest(NAME, text), lastFileNumber: 8 });
   const encoded = encodeManifest(manifest);
@@ -71,7 +71,7 @@ test('a manifest with a checksum is read unchanged or not at all', (t) => {
       expectCode(error, ['CORRUPTION']);
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
   const newer = addChecksum({ ...manifest, format: 4 as Manifest['format'] });
   throws(() => parseManifest(NAME, encodeManifest(newer)), { code: 'NEWER_FORMAT' });
   const demanding = addChecksum({ ...manifest, format: 3, neededRelease: 99 });

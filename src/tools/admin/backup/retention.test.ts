@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expectCode } from '../../../../test/support/inputs/test-fuzz.ts';
 import { parseRetentionRules, type RestorePoint, selectExpired } from './retention.ts';
 
@@ -36,12 +36,12 @@ test('a rule may be only a period, and may have weeks, months and years', () => 
   deepEqual(parseRetentionRules('1w:2mo, 1mo:1 year'), parseRetentionRules('7d:62d,31d:366d'));
 });
 
-test('bad rules are explained', () => {
+test('bad rules are explained', async () => {
   for (const text of ['', 'all', ':1h', '1h:2h:3h', '7d:1h', 'all:7', 'all:1d,']) {
     throws(() => parseRetentionRules(text), { code: 'BAD_OPTION' }, text);
   }
   const texts = fc.string({ unit: fc.constantFrom('all', '1h', '7d', ':', ',', '0', ' ') });
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (text) => {
       try {
         ok(parseRetentionRules(text).every(({ periodMs }) => periodMs > 0));

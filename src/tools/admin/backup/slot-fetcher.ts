@@ -95,7 +95,7 @@ export class SlotFetcher {
       { partial: true },
     );
     for await (const parts of reader.read(slots)) {
-      for (const r = new ByteReader(parts); r.left > 0; )
+      for (const r = new ByteReader(parts); r.left > 0;)
         await this.#add(number, 'chunked', readPart(r));
     }
   }

@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expectCode, mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
@@ -92,7 +92,7 @@ test('any corruption of a data file is reported with the file name', async (t) =
   const store = new DirectoryStore(directory);
   await writeExampleFile(directory);
   const intact = await readFile(join(directory, NAME));
-  const property = fc.asyncProperty(mutants([intact]), async (bytes) => {
+  const property = fc.property(mutants([intact]), async (bytes) => {
     await writeFile(join(directory, NAME), bytes);
     try {
       for (const part of await readIndex(store, NAME))

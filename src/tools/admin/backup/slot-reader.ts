@@ -89,7 +89,7 @@ export class SlotReader {
       const fetchFrom = (from?: string) => {
         return this.#fetch(`copies${queryOf({ slots: ranges, from, merged, partial })}`);
       };
-      for (let fetching: Promise<Portion> | undefined = fetchFrom(); fetching !== undefined; ) {
+      for (let fetching: Promise<Portion> | undefined = fetchFrom(); fetching !== undefined;) {
         const { next, parts }: Portion = await fetching;
         // The node reads the next portion meanwhile. Its failure matters only if it is awaited.
         fetching = next === undefined ? undefined : fetchFrom(next);

@@ -159,7 +159,7 @@ export class CollectionReader {
   }
 
   async *#listPages(): Pages {
-    for (let start = 0; ; ) {
+    for (let start = 0; ;) {
       const end = start + this.#pageCount - 1;
       const values = (await this.#send('LRANGE', this.#key, start, end)) as Buffer[];
       if (values.length === 0) return;
@@ -182,7 +182,7 @@ export class CollectionReader {
     // The state comes first, so that it covers all entries that are then read.
     const state = fieldsOf(await this.#send('XINFO', 'STREAM', this.#key));
     const lastId = idOf(state.get('last-generated-id'));
-    for (let from = 0n; from <= lastId; ) {
+    for (let from = 0n; from <= lastId;) {
       const range = [formatId(from), formatId(lastId), 'COUNT', this.#pageCount];
       const rows = (await this.#send('XRANGE', this.#key, ...range)) as [Buffer, Buffer[]][];
       from = (rows.length === 0 ? MAX_ID : idOf(rows.at(-1)?.[0])) + 1n;
@@ -220,7 +220,7 @@ export class CollectionReader {
         seenAt: timeOf(each.get('idle')),
       };
     });
-    for (let from = 0n; from <= MAX_ID; ) {
+    for (let from = 0n; from <= MAX_ID;) {
       const range = [formatId(from), '+', BATCH_LIMITS.count];
       const reply = await this.#send('XPENDING', this.#key, group, ...range);
       const rows = reply as [id: Buffer, consumer: Buffer, idleMs: number, deliveries: number][];

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { foundInJson, piecesOf } from '../../../../test/support/transfer/test-found.ts';
@@ -24,13 +24,13 @@ const entry: fc.Arbitrary<Entry> = fc.record(
   PLAIN,
 );
 
-it('an export reads back unchanged, in chunks of any length', () => {
+it('an export reads back unchanged, in chunks of any length', async () => {
   const entries = fc.array(entry, { maxLength: 5 });
   const property = fc.property(entries, fc.integer({ min: 1, max: 50 }), (written, length) => {
     const lines = Buffer.from(written.map(formatEntryLine).join(''));
     assert.deepEqual(foundInJson(piecesOf(lines, length)), written);
   });
-  fc.assert(property, casesOf(300));
+  await fc.assert(property, casesOf(300));
 });
 
 const [A, BINARY] = [Buffer.from('a'), Buffer.of(0xff)];
@@ -164,11 +164,11 @@ describe('a time', () => {
   });
 });
 
-it('a corrupt export is either read or rejected', () => {
-  const written = [...fc.sample(entry, 20), ...PIECES];
+it('a corrupt export is either read or rejected', async () => {
+  const written = [...(await fc.sample(entry, { numRuns: 20 })), ...PIECES];
   const samples = written.map((each) => Buffer.from(formatEntryLine(each).repeat(2)));
   const property = fc.property(mutants(samples), (file) => {
     readOrExpectedError(() => foundInJson(piecesOf(file, 7)), ['BAD_OPTION']);
   });
-  fc.assert(property, casesOf(1_000));
+  await fc.assert(property, casesOf(1_000));
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type KeyRecord, POSITIONS_PER_RANGE, RecordSorter } from './record-sorter.ts';
 import { TemporaryDatabase } from './temporary-database.ts';
 
@@ -21,9 +21,9 @@ function compare(a: KeyRecord, b: KeyRecord): number {
   return a.position - b.position || a.key.compare(b.key);
 }
 
-test('records come back in order through several levels of merges, equal keys too', () => {
+test('records come back in order through several levels of merges, equal keys too', async () => {
   let recordsMax = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(RECORD, { maxLength: 200, size: 'max' }), (records) => {
       const database = new TemporaryDatabase();
       const sorter = new RecordSorter(database, TINY);

@@ -265,7 +265,7 @@ function* decodeRecords(
   merge: RunMerge,
   loadValue: (id: number) => Buffer,
 ): Generator<SortedRecord, void> {
-  for (let record = merge.next(); record !== undefined; ) {
+  for (let record = merge.next(); record !== undefined;) {
     const next = merge.next();
     const headerAt = KEY_AT + loadU16(record, KEY_LENGTH_AT);
     const valueAt = headerAt + loadU32(record, HEADER_LENGTH_AT);

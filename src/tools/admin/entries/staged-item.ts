@@ -82,7 +82,7 @@ export function decodeItem(keyspace: string, { key, header, value }: EncodedItem
     return { keyspace, key, misfit: r.text(), expiresAt, mayBeEmpty, line, sizeBytes };
   }
   const values: MovedValue[] = [];
-  for (let at = 0; r.left > 0; ) {
+  for (let at = 0; r.left > 0;) {
     const end = at + r.varint();
     values.push({ value: value.subarray(at, end), expiresAt: r.varint() });
     at = end;

@@ -42,9 +42,7 @@ export class TemporaryDatabase {
 
   /** Yields the rows of a query. The same query may run several times at once. */
   *iterate(sql: string, ...parameters: SQLInputValue[]): Generator<Row, void> {
-    // Node.js 22 finalizes a statement that only its iterator refers to.
-    const statement = this.#database.prepare(sql);
-    yield* statement.iterate(...parameters);
+    yield* this.#database.prepare(sql).iterate(...parameters);
   }
 
   close(): void {

@@ -77,7 +77,7 @@ async function readSlots(worker: Worker, slots: readonly [number, number]): Prom
     return cluster.send({ key: undefined, words, isRead: true });
   });
   for await (const keys of pages) {
-    for (let at = 0; at < keys.length; ) {
+    for (let at = 0; at < keys.length;) {
       const batch = keys.slice(at, at + concurrency);
       at += batch.length;
       const entries = await Promise.all(batch.map((key) => readKey(worker, key)));

@@ -21,7 +21,7 @@ export function finishLastLine(file: number): void {
 
 /** Returns the offset after the last newline, or 0. */
 function findLastLine(file: number, size: number): number {
-  for (let offset = size; offset > 0; ) {
+  for (let offset = size; offset > 0;) {
     offset = Math.max(0, offset - BLOCK_BYTES);
     const newline = readBlock(file, offset).lastIndexOf('\n');
     if (newline >= 0) return offset + newline + 1;

@@ -1,6 +1,6 @@
 import { equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expectCode, mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { parseRestoreTime } from './restore-time.ts';
 
@@ -44,7 +44,7 @@ test('a time has a zone, is local, or is relative', () => {
   for (const [text, ms] of Object.entries(TIMES)) equal(parseRestoreTime(text, NOW_MS), ms, text);
 });
 
-test('an incomplete, ambiguous or impossible time is rejected', () => {
+test('an incomplete, ambiguous or impossible time is rejected', async () => {
   for (const text of [
     '',
     '14:05',
@@ -61,7 +61,7 @@ test('an incomplete, ambiguous or impossible time is rejected', () => {
   ]) {
     throws(() => parseRestoreTime(text, NOW_MS), { code: 'BAD_OPTION' }, text);
   }
-  fc.assert(
+  await fc.assert(
     fc.property(mutants(Object.keys(TIMES).map((text) => Buffer.from(text))), (bytes) => {
       try {
         ok(new Date(parseRestoreTime(String(bytes), NOW_MS)).toISOString());

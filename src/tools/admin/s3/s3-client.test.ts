@@ -12,7 +12,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { useAwsEnvironment } from '../../../../test/support/aws-environment.ts';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { S3Store } from '../backup/s3-store.ts';
@@ -125,7 +125,7 @@ test('any error response is explained without the credentials that it quotes', a
   let body = '';
   const client = await connect(t, { ...KEYS, AWS_SESSION_TOKEN: 'TOKEN' }, () => [400, body]);
   const sample = Buffer.from(errorXml('Odd', '<Message>AKID &lt;SECRET&gt; TOKEN</Message>'));
-  const property = fc.asyncProperty(mutants([sample]), async (bytes) => {
+  const property = fc.property(mutants([sample]), async (bytes) => {
     body = Buffer.from(bytes).toString();
     await rejects(listAll(client), ({ message }: Error) => {
       match(message, sample.equals(bytes) ? /: … <…> … \(.* 400 Odd\)$/ : /^cannot list /);

@@ -8,7 +8,6 @@ import { Agent as TlsAgent } from 'node:https';
 import { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption, messageOf } from '../../../base/errors.ts';
 import { errnoOf } from '../../../base/host/disk/node-disk-file.ts';
-import { checkCertificateHost } from '../../../base/host/network/certificate-host.ts';
 import { NOT_TLS, tlsFault } from '../../../base/tls-fault.ts';
 
 type Handle = NodeHttpHandler['handle'];
@@ -39,7 +38,7 @@ export class S3Connections extends NodeHttpHandler {
       const options = { keepAlive: true, timeout: timeoutMs, proxyEnv };
       return {
         httpAgent: new Agent(options),
-        httpsAgent: new TlsAgent({ ...options, ca, checkServerIdentity: checkCertificateHost }),
+        httpsAgent: new TlsAgent({ ...options, ca }),
         connectionTimeout: timeoutMs,
         socketTimeout: timeoutMs,
       };

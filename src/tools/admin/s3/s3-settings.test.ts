@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { NodeHttpHandler } from '@smithy/node-http-handler';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { type Environment, parseSections } from './aws-profile.ts';
 import { resolveS3Settings, type S3Flags, type S3Settings } from './s3-settings.ts';
@@ -241,7 +241,7 @@ test('the parts of the credentials come from one file', async (t) => {
   deepEqual(tokens, [undefined, 'own']);
 });
 
-test('any file is parsed, or rejected without quoting it', () => {
+test('any file is parsed, or rejected without quoting it', async () => {
   const property = fc.property(mutants([Buffer.from(CONFIG)]), (bytes) => {
     try {
       parseSections(Buffer.from(bytes).toString());
@@ -249,7 +249,7 @@ test('any file is parsed, or rejected without quoting it', () => {
       ok(error instanceof SyntaxError && /^line \d+ (repeats|comes|is)/.test(error.message));
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('an inaccessible home directory is ignored only if keys and endpoint are given', async (t) => {

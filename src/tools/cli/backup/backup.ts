@@ -118,7 +118,7 @@ function runAsBackupOwner(directory: string): void {
  * probably come from a wrong setting.
  */
 async function repeat(job: BackupJob, everyMs: number): Promise<never> {
-  for (let hasSucceeded = false; ; ) {
+  for (let hasSucceeded = false; ;) {
     let nextMs = performance.now() + everyMs;
     try {
       await job.run();

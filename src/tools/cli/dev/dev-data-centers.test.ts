@@ -2,7 +2,7 @@
 
 import { equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { assignDataCenters, parseNodeCounts } from './dev-data-centers.ts';
 
@@ -30,9 +30,9 @@ test('invalid counts are explained', () => {
   }
 });
 
-test('any text is a layout or a BAD_OPTION', () => {
+test('any text is a layout or a BAD_OPTION', async () => {
   const piece = fc.oneof(fc.constantFrom('east', '=', ',', '3', '99999999999'), fc.string());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece), (pieces) => {
       readOrExpectedError(() => listDataCenters(pieces.join(''), 3), ['BAD_OPTION']);
     }),

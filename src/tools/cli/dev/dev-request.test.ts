@@ -2,7 +2,7 @@
 
 import { deepEqual, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { parseDevRequest } from './dev-request.ts';
 
@@ -70,7 +70,7 @@ test('an invalid request for a data center is explained', () => {
   throws(() => parseDevRequest({ action: 'kill' }, NODES), /has no node undefined/);
 });
 
-test('any JSON is a request or a BAD_OPTION', () => {
+test('any JSON is a request or a BAD_OPTION', async () => {
   const any = fc.jsonValue({ maxDepth: 2 });
   const node = fc.oneof(fc.constantFrom(...NAMES, 'west'), any);
   const action = fc.constantFrom('kill', 'partition', 'delay', 'lose', 'add-node');
@@ -82,7 +82,7 @@ test('any JSON is a request or a BAD_OPTION', () => {
     dataCenter: node,
     count: any,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(request, any), (input) => {
       readOrExpectedError(() => parseDevRequest(input, PLACED), ['BAD_OPTION']);
     }),

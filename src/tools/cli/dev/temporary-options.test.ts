@@ -3,7 +3,7 @@
 import { deepEqual, throws } from 'node:assert/strict';
 import { resolve } from 'node:path';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { stringify } from 'smol-toml';
 import { readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { parseTemporaryOptions } from './temporary-options.ts';
@@ -39,13 +39,13 @@ test('a merge module is relative to the working directory', () => {
   deepEqual(configuration.keyspaces, [{ merge: resolve('a.ts') }, { merge: 'max' }]);
 });
 
-test('any JSON gives a configuration file or a BAD_OPTION', () => {
+test('any JSON gives a configuration file or a BAD_OPTION', async () => {
   const any = fc.jsonValue({ maxDepth: 2 });
   const options = fc.record(
     { nodes: any, dataCenters: any, settings: any, keyspaces: any },
     { requiredKeys: [] },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(options, (input) => {
       readOrExpectedError(
         () => stringify(parseTemporaryOptions(input).configuration),

@@ -170,7 +170,7 @@ test('a node joins while the indexes change several times a second', async () =>
     const { placement, slotHolders } = nodeOf('n1').topology;
     return slotHolders.length === 4 && placement.moving === undefined;
   };
-  for (const endMs = world.nowMs + 20_000; !hasJoined(); ) {
+  for (const endMs = world.nowMs + 20_000; !hasJoined();) {
     ok(world.nowMs < endMs, 'the join has not ended');
     for (const command of [CREATE.with(1, 'second'), ['FT.DROPINDEX', 'second']]) {
       equal(await scenario.send('n1', ...command), 'OK');

@@ -109,7 +109,7 @@ class HotScenario extends RedisScenario {
     network.onFrame = (from, to, frame) => {
       onFrame?.(from, to, frame);
       const r = new ByteReader(frame);
-      for (readHeader(r); r.left > 0; ) {
+      for (readHeader(r); r.left > 0;) {
         const message = readMessage(r);
         if (message.kind === 'gossip') return;
         if (message.kind === 'request') traffic.requests.push(describe(message.request));

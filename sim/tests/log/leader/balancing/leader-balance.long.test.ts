@@ -71,7 +71,7 @@ async function startLed(): Promise<RedisScenario> {
 
 /** Stops the nodes for 200 ms of every 250 ms. */
 async function runSlowly({ world }: RedisScenario, names: string[], ms: number): Promise<void> {
-  for (const endMs = world.nowMs + ms; world.nowMs < endMs; ) {
+  for (const endMs = world.nowMs + ms; world.nowMs < endMs;) {
     for (const name of names) world.node(name).pause();
     await world.runFor(200);
     for (const name of names) world.node(name).resume();

@@ -135,8 +135,7 @@ test('a transaction does not wait for the locked key of another client', async (
   const late = move('late');
   const early = move('early');
   // Both transactions are refused, and come back while the node runs another batch.
-  for (const endMs = world.nowMs + 500; world.nowMs < endMs; )
-    await world.settle(move('lingering'));
+  for (const endMs = world.nowMs + 500; world.nowMs < endMs;) await world.settle(move('lingering'));
   equal(await world.settle(early), 0);
   equal(await world.settle(Promise.race([late, world.sleep(100)])), undefined);
   equal(await world.settle(late), 0);

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { BatchPages } from '../../../../../src/log/leader/write-set/batch-pages.ts';
 import {
   WriteSet,
@@ -78,7 +78,7 @@ test('commands that share pages reply and store as if each had its own batch', a
     isAborted: fc.constantFrom(false, false, false, true),
   });
   const pipeline = fc.array(step, { minLength: 30, maxLength: 40 });
-  const property = fc.asyncProperty(pipeline, fc.nat(40), async (steps, repeatAt) => {
+  const property = fc.property(pipeline, fc.nat(40), async (steps, repeatAt) => {
     const expected: Value[] = [];
     for (const { command, number, isAborted } of steps) {
       if (!isAborted) expected.push(...(await sendAll([wordsOf(command, '{alone}', number)])));

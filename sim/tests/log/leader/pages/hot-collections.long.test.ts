@@ -30,7 +30,7 @@ test('a batch decodes a head once, and logs the head and a page once', async (t)
 
   const logged = { heads: 0, pages: 0 };
   for (const { result } of entries.calls) {
-    for (const items = new ItemReader(0 as KeyspaceNumber, result!.items); items.next(); ) {
+    for (const items = new ItemReader(0 as KeyspaceNumber, result!.items); items.next();) {
       logged[isPageSpan(items.key) ? 'pages' : 'heads'] += 1;
     }
   }

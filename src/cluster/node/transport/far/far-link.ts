@@ -88,7 +88,7 @@ export class FarLink {
 
   /** Gives the connections with messages of this priority turns, until none sends any more. */
   #sendWhile(priority: Priority, trySend: (connection: FarConnection) => boolean): void {
-    for (let hasSent = true; hasSent; ) {
+    for (let hasSent = true; hasSent;) {
       hasSent = false;
       for (const connection of this.connections) {
         if (connection.memoryBytesOf(priority) > 0 && trySend(connection)) hasSent = true;

@@ -124,7 +124,7 @@ export class RemoteBatch extends ResponseCollector implements RequestBatch {
     const tally = new ReadTally(meters);
     const needsEntry = this.reads.map((read) => read.isOpen);
     try {
-      for (const entry = new EntryReader(entries); entry.next(); ) {
+      for (const entry = new EntryReader(entries); entry.next();) {
         const { index } = entry;
         // A malformed response may repeat an index.
         if (!needsEntry[index] || !this.reads[index]!.isOpen) continue;

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ByteSpan } from '../../../../base/bytes.ts';
 import { DyingKeys } from './dying-keys.ts';
 
@@ -12,10 +12,10 @@ function spanOf(key: string): ByteSpan {
   return span;
 }
 
-test('a key is returned once its last entry is due, never before any entry is', () => {
+test('a key is returned once its last entry is due, never before any entry is', async () => {
   const key = fc.constantFrom('', 'a', 'b', 'ab', 'x'.repeat(300), 'y'.repeat(300));
   const step = fc.record({ key, ms: fc.nat(20), isTake: fc.nat(9).map((n) => n === 0) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: 'max' }), (steps) => {
       const list = new DyingKeys({ bytes: 0, ampleBytes: 0 });
       const times = new Map<string, number[]>();

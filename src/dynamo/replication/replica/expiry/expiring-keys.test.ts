@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { testContext } from '../../../../../test/support/replication/test-context.ts';
 import { nodeClock } from '../../../../base/host/node-clock.ts';
 import type { Slot } from '../../../../base/ids.ts';
@@ -97,7 +97,7 @@ const steps = fc.array(
 );
 
 test('expiring and expired keys are counted as they are stored, also after a restart', async () => {
-  const check = fc.asyncProperty(steps, async (steps) => {
+  const check = fc.property(steps, async (steps) => {
     const node = new FakeNode();
     const keys = node.expiringKeys();
     equal(keys.expiringIn(keyspace).keys, 0);

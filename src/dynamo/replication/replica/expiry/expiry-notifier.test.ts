@@ -1,6 +1,6 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { testContext } from '../../../../../test/support/replication/test-context.ts';
 import { nodeClock } from '../../../../base/host/node-clock.ts';
 import type { KeyspaceNumber, Slot } from '../../../../base/ids.ts';
@@ -110,7 +110,7 @@ const steps = fc.array(
 );
 
 test('an expired key is reported once, regardless of concurrent writes', async () => {
-  const check = fc.asyncProperty(steps, async (steps) => {
+  const check = fc.property(steps, async (steps) => {
     const node = new FakeNode();
     node.start();
     const expected: string[] = [];

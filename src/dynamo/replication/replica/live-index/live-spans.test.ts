@@ -2,7 +2,7 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type KeyLife, LiveSpans } from './live-spans.ts';
 
 class ModelSlot {
@@ -39,7 +39,7 @@ class ModelSlot {
   }
 }
 
-test('every live key is in a span, also with concurrent writes and without memory', () => {
+test('every live key is in a span, also with concurrent writes and without memory', async () => {
   const life = fc.record({
     key: fc.string({ unit: fc.constantFrom('\0', 'a', 'b', '\xff'), maxLength: 4 }),
     deadFromMs: fc.oneof(fc.constantFrom(0, Infinity), fc.nat(20)),
@@ -58,7 +58,7 @@ test('every live key is in a span, also with concurrent writes and without memor
       slot.assertComplete();
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('adjacent live keys share a span, and the spans shrink as keys die', () => {

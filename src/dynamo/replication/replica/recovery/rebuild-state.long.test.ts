@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   createSlotQueries,
   testContext,
@@ -84,7 +84,7 @@ const steps = fc.array(
 );
 
 test('a slot is complete once it has been in sync with every other primary', async () => {
-  const check = fc.asyncProperty(steps, async (steps) => {
+  const check = fc.property(steps, async (steps) => {
     const disk = new Disk();
     const rebuildState = await disk.rebuildState();
     const waiting = new Map<Slot, Set<number>>();
@@ -159,7 +159,7 @@ test('a newly added database is complete in an old directory, not in a new one',
 
 test('after a replica change, gained slots are rebuilt and other rebuilds continue', async () => {
   // The old topology is either from the previous epoch or from a much older epoch.
-  const check = fc.asyncProperty(steps, fc.nat(4), fc.nat(1), async (steps, shift, epoch) => {
+  const check = fc.property(steps, fc.nat(4), fc.nat(1), async (steps, shift, epoch) => {
     const disk = new Disk();
     const rebuildState = await disk.rebuildState();
     const waiting = Array.from({ length: SLOT_COUNT }, (_, slot) => {

@@ -175,7 +175,7 @@ export class RunningQuery implements MemoryMeter {
     keys: readonly string[],
     accept: DocumentConsumer,
   ): Promise<void> {
-    for (let readCount = 0; readCount < keys.length; ) {
+    for (let readCount = 0; readCount < keys.length;) {
       readCount += await this.#readSome(opened, keys.slice(readCount), accept);
     }
     this.checkActive();

@@ -5,7 +5,7 @@ import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants } from '../../../../../test/support/inputs/test-fuzz.ts';
 import { call } from '../../../../../test/support/sample-collections.ts';
 import { requires } from '../../../../../test/support/tools.ts';
@@ -120,7 +120,7 @@ test('a Redis that an import still follows is not emptied', NEEDS, async (t) => 
   equal(await run('GET kept'), 'a');
 });
 
-test('any line is parsed, or rejected as bad input', () => {
+test('any line is parsed, or rejected as bad input', async () => {
   const lines = [
     { follow: HEADER },
     RESET,
@@ -138,5 +138,5 @@ test('any line is parsed, or rejected as bad input', () => {
       }
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

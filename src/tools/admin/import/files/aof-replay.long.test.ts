@@ -6,7 +6,7 @@ import { copyFile, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf, longTest, seedsFrom } from '../../../../../test/support/inputs/test-repeats.ts';
 import { requires } from '../../../../../test/support/tools.ts';
@@ -79,7 +79,11 @@ const command = fc
 
 async function sendRandomCommands(source: TestSource, seed: number): Promise<void> {
   let dump: Buffer = Buffer.alloc(0);
-  for (const words of fc.sample(command, { seed, numRuns: 100, unbiased: true })) {
+  for (const words of await fc.sample<string[]>(command, {
+    seed,
+    numRuns: 100,
+    plugins: [fc.unbiased()],
+  })) {
     const sent = words.map((word, at) => (word === 'DUMP' && at > 0 ? dump : word));
     const reply = source.connection.send(...sent);
     if (words[0] !== 'DUMP') continue;
@@ -257,15 +261,19 @@ describe('a log', () => {
     assert.throws(() => listLog('SET a 1 SOON'), /corrupt before byte \d+: .*SET has invalid/);
   });
 
-  it('is either read or rejected when it is corrupt', () => {
-    const lines = fc.sample(command, { seed: 1, numRuns: 600, unbiased: true });
+  it('is either read or rejected when it is corrupt', async () => {
+    const lines = await fc.sample<string[]>(command, {
+      seed: 1,
+      numRuns: 600,
+      plugins: [fc.unbiased()],
+    });
     const property = fc.property(mutants(lines.map(encodeCommand)), (bytes) => {
       readOrExpectedError(
         () => readRedisPieces([logOf('SET a 1', 'SADD b x'), bytes]),
         ['BAD_OPTION'],
       );
     });
-    fc.assert(property, casesOf(500));
+    await fc.assert(property, casesOf(500));
   });
 });
 
@@ -298,7 +306,7 @@ describe('a manifest', () => {
     await assert.rejects(readDirectory(t, holed), /x\.1\.incr\.aof is truncated/);
   });
 
-  it('never names a file outside its directory, even when corrupt', () => {
+  it('never names a file outside its directory, even when corrupt', async () => {
     assert.throws(() => parseManifest('file ../secret seq 1 type b\n', 'm'), /m:1: /);
     const property = fc.property(mutants([Buffer.from(MANIFEST)]), (bytes) => {
       const names = readOrExpectedError(
@@ -307,6 +315,6 @@ describe('a manifest', () => {
       );
       assert.ok((names ?? []).every((name) => !name.includes('/')));
     });
-    fc.assert(property, casesOf(300));
+    await fc.assert(property, casesOf(300));
   });
 });

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../../test/support/inputs/test-repeats.ts';
 import { piecesOf, readRedisPieces } from '../../../../../test/support/transfer/test-found.ts';
@@ -123,10 +123,10 @@ test('a format that has changed yields a note instead of a wrong definition', ()
   }
 });
 
-test('a corrupt file is read or rejected', () => {
+test('a corrupt file is read or rejected', async () => {
   const check = (file: Buffer) => {
     readOrExpectedError(() => readRedisPieces([file]), ['BAD_OPTION', 'NEWER_FORMAT']);
   };
   const files = mutants([assembleFile(23, [...DOCS, ...DOCS_END])]);
-  fc.assert(fc.property(files, check), casesOf(300));
+  await fc.assert(fc.property(files, check), casesOf(300));
 });

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   mutants,
   readOrExpectedError,
@@ -61,14 +61,14 @@ for (const tool of SOURCE_TOOLS) {
       assert.throws(() => readRedisPieces([saved, saved]), /corrupt/);
     });
 
-    it('is either read or rejected when it is corrupt, with little memory', () => {
+    it('is either read or rejected when it is corrupt, with little memory', async () => {
       const property = fc.property(mutants([saved]), (bytes) => {
         readOrExpectedError(
           () => readRedisPieces(piecesOf(bytes, 5_000)),
           ['BAD_OPTION', 'NEWER_FORMAT'],
         );
       });
-      fc.assert(property, casesOf(100));
+      await fc.assert(property, casesOf(100));
     });
   });
 }

@@ -117,7 +117,7 @@ export function* readCommand(input: ByteInput): Reading<Buffer[] | undefined> {
   const count = yield* readHeader(input, '*');
   if (count === 0) throw badBytes('a command has no name');
   const words: Buffer[] = [];
-  for (let bytes = 0; words.length < count; ) {
+  for (let bytes = 0; words.length < count;) {
     const length = yield* readHeader(input, '$');
     bytes += length + ARGUMENT_OVERHEAD_BYTES;
     if (length > ARGUMENT_BYTES_MAX || bytes > COMMAND_BYTES_MAX) {

@@ -54,7 +54,7 @@ async function waitForAnswer(target: ImportTarget, { home, timeoutMs }: CutoverO
   };
   const request = { key: CUTOVER_KEY, words: ['EXEC'], isRead: true, exchange };
   let lastCommit: string | undefined;
-  for (let endMs = performance.now() + timeoutMs; performance.now() < endMs; ) {
+  for (let endMs = performance.now() + timeoutMs; performance.now() < endMs;) {
     const answer = ((await target.send(home, request)) as RespValue[]).at(-1);
     if (Buffer.isBuffer(answer)) return String(answer);
     const { commit } = await readFence(target, home);

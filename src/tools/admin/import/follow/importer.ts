@@ -59,7 +59,7 @@ export async function follow(clients: ImportTarget, options: FollowOptions): Pro
 
 async function synchronizeUntilCutover(options: SynchronizationOptions): Promise<void> {
   const { onNote } = options;
-  for (let pauseMs = 0; ; ) {
+  for (let pauseMs = 0; ;) {
     const synchronization = new Synchronization(options);
     const startMs = performance.now() + pauseMs;
     try {

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../../test/support/inputs/test-repeats.ts';
 import { piecesOf } from '../../../../../test/support/transfer/test-found.ts';
@@ -65,7 +65,7 @@ test('a spooled stream yields only whole transactions', () => {
   equal(stream.completeBytes, STREAM.indexOf('EXEC') + 6);
 });
 
-test('corrupt bytes from a primary are either read or rejected', () => {
+test('corrupt bytes from a primary are either read or rejected', async () => {
   const context = { keyspace: '0', schedule: new ExpirySchedule(1_000, () => 0) };
   const translate = (bytes: Buffer) => {
     const transactions = new CommandStream().push(Buffer.from(receive([bytes]).stream));
@@ -76,6 +76,6 @@ test('corrupt bytes from a primary are either read or rejected', () => {
   const property = fc.property(mutants(FULL_SYNCS), (bytes) => {
     readOrExpectedError(() => translate(bytes), ['BAD_BYTES', 'BAD_OPTION']);
   });
-  fc.assert(property, casesOf(500));
+  await fc.assert(property, casesOf(500));
   context.schedule.close();
 });

@@ -63,7 +63,7 @@ export class PsyncReplyParser {
     const [, length, mark] = /^\$(?:(\d{1,15})|EOF:(\w{40}))$/.exec(header) ?? [];
     if (mark !== undefined) return yield* this.#readUntil(mark);
     if (length === undefined) throw badBytes(`${JSON.stringify(header)} begins no snapshot`);
-    for (let missing = Number(length); ; ) {
+    for (let missing = Number(length); ;) {
       const bytes = yield* this.#readAvailable();
       this.#receiver.onSnapshot(bytes.subarray(0, missing));
       if (bytes.length >= missing) return bytes.subarray(missing);
@@ -73,7 +73,7 @@ export class PsyncReplyParser {
 
   *#readUntil(mark: string): Reading<Buffer> {
     // The last bytes are kept back, because they may be the beginning of the mark.
-    for (let kept = Buffer.alloc(0); ; ) {
+    for (let kept = Buffer.alloc(0); ;) {
       const bytes = Buffer.concat([kept, yield* this.#readAvailable()]);
       const markAt = bytes.indexOf(mark);
       const end = markAt >= 0 ? markAt : Math.max(0, bytes.length - mark.length);

@@ -223,7 +223,7 @@ class LiveReader {
     const isWanted = (key: Buffer) => {
       return which === 'all' || this.#content.keys.peek(shard.database, key) === undefined;
     };
-    for (let page: ReturnType<typeof scan> | undefined = scan('0'); page !== undefined; ) {
+    for (let page: ReturnType<typeof scan> | undefined = scan('0'); page !== undefined;) {
       const [cursor, keys]: Awaited<ReturnType<typeof scan>> = await page;
       page = String(cursor) === '0' ? undefined : scan(String(cursor));
       await this.#readPage(shard, keys.filter(isWanted));

@@ -70,7 +70,7 @@ export class StreamPlaceholders {
       await write('XDEL', key, ...ids.map(formatId));
     }
     // Unlike XDEL, XTRIM does not raise the largest deleted id, which XSETID cannot set back to 0.
-    for (let left = this.#leading; left > 0; ) {
+    for (let left = this.#leading; left > 0;) {
       left = Math.max(0, left - BATCH_LIMITS.count);
       await write('XTRIM', key, 'MAXLEN', this.#realEntries + left);
     }

@@ -152,7 +152,7 @@ function* readChunks(staging: StagingArea, collection: StagedCollection): Genera
   const unread = pagesOfHead(head).reverse();
   for (let isFirst = true; isFirst || unread.length > 0; isFirst = false) {
     const pages: [number, Buffer][] = [];
-    for (let bytes = 0; bytes < CHUNK_BYTES && unread.length > 0; ) {
+    for (let bytes = 0; bytes < CHUNK_BYTES && unread.length > 0;) {
       const number = unread.pop() as number;
       const page = stored.read(number);
       unread.push(...childPagesOf(page).reverse());
