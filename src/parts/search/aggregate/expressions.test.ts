@@ -219,3 +219,23 @@ test('a random expression has a result, or is refused', async () => {
   );
   ok(outcomes.results > 250 && outcomes.refusals > 250, JSON.stringify(outcomes));
 });
+
+test('a function counts its work on long arguments before it does that work', () => {
+  const call = (expression: string, text: string) => {
+    const texts = new SearchFixture('SCHEMA n NUMERIC', { only: toHash({ text }) });
+    return aggregate(texts, '* LOAD 1 text APPLY', Buffer.from(expression), 'AS result')[0]?.result;
+  };
+  const part = `${'a'.repeat(100)}b`;
+  equal(call(`contains(@text, "${part}")`, `a${part}${part.slice(1)}${part}`), '2');
+  equal(call(`contains(@text, "ab${'a'.repeat(20_000)}")`, 'a'.repeat(200_000)), '0');
+  const costly = {
+    [`contains(@text, "${'a'.repeat(100)}b${'a'.repeat(20_000)}")`]: 'a'.repeat(200_000),
+    'format(@text)': '%%'.repeat(600_000),
+    'split("a", @text)': 'x'.repeat(3_000_000),
+    'timefmt(0, @text)': '%c'.repeat(30_000),
+    'parsetime("", @text)': '%c'.repeat(30_000),
+  };
+  for (const [expression, text] of Object.entries(costly)) {
+    throws(() => call(expression, text), /too costly for one row/, expression.slice(0, 20));
+  }
+});

@@ -14,6 +14,10 @@ import { isTrue, toNumber, toText, type Value } from './values.ts';
 const SPLIT_PARTS_MAX = 1_024;
 const FORMAT_ARGUMENTS_MAX = 65_535;
 const ISO_FORMAT = '%FT%TZ';
+/** The work for one byte of a time format. Two bytes such as `%c` stand for seven conversions. */
+const TIME_FORMAT_COST = 10 * COSTS.visit;
+/** In the worst case, indexOf() takes the product of both lengths, and no meter can stop it. */
+const SOUGHT_BYTES_MAX = 32;
 
 export interface BuiltIn {
   /** The least and the most arguments. */
@@ -121,9 +125,10 @@ function countOccurrences(values: readonly Value[], meter: WorkMeter): number {
   const part = requireString('contains', values, 1);
   if (part === '') return text.length + 1;
   let count = 0;
-  for (let at = text.indexOf(part); at >= 0; at = text.indexOf(part, at + 1)) {
-    meter.charge(COSTS.clause + part.length);
-    count += 1;
+  const start = part.slice(0, SOUGHT_BYTES_MAX);
+  for (let at = text.indexOf(start); at >= 0; at = text.indexOf(start, at + 1)) {
+    meter.charge(COSTS.visit + part.length);
+    if (text.slice(at, at + part.length) === part) count += 1;
   }
   return count;
 }
@@ -139,23 +144,38 @@ function takeSubstring([text, offset, length]: readonly Value[]): string {
 }
 
 function format(values: readonly Value[], meter: WorkMeter): string {
+  const pattern = requireString('format', values, 0);
   let next = 1;
-  return requireString('format', values, 0).replace(/%(.?)/gs, (_, specifier: string) => {
-    meter.charge(COSTS.visit);
-    if (specifier === '') refuse('Bad format string!');
+  const convert = (specifier: string | undefined) => {
+    if (specifier === undefined) refuse('Bad format string!');
     if (specifier === '%') return '%';
     const value = values[next++];
     if (value === undefined) refuse('Not enough arguments for format');
     if (specifier !== 's') refuse('Unknown format specifier passed');
     return value === null ? '(null)' : toText(value);
-  });
+  };
+  // replace() would list all specifiers before the meter could refuse them.
+  const parts: string[] = [];
+  let from = 0;
+  for (let at = pattern.indexOf('%'); at >= 0; at = pattern.indexOf('%', from)) {
+    meter.charge(COSTS.visit);
+    parts.push(pattern.slice(from, at), convert(pattern[at + 1]));
+    from = at + 2;
+  }
+  parts.push(pattern.slice(from));
+  return parts.join('');
 }
 
 /** Splits at each of the separators, trims the parts, and leaves out empty parts. */
 function split(values: readonly Value[], meter: WorkMeter): string[] {
   const text = requireString('split', values, 0);
-  const separators = new Set(values.length > 1 ? requireString('split', values, 1) : ',');
-  const trimmed = new Set(values.length > 2 ? requireString('split', values, 2) : ' ');
+  const readCharacters = (at: number, fallback: string) => {
+    const characters = at < values.length ? requireString('split', values, at) : fallback;
+    meter.charge(2 * COSTS.clause * characters.length);
+    return new Set(characters);
+  };
+  const separators = readCharacters(1, ',');
+  const trimmed = readCharacters(2, ' ');
   const parts: string[] = [];
   for (let next = 0; next < text.length && parts.length < SPLIT_PARTS_MAX; next++) {
     let from = next;
@@ -188,7 +208,7 @@ function measureGeoDistance(values: readonly Value[]): number {
 
 function formatTimestamp(values: readonly Value[], meter: WorkMeter): Value {
   const pattern = values.length > 1 ? requireString('timefmt', values, 1) : ISO_FORMAT;
-  meter.charge(COSTS.visit * pattern.length);
+  meter.charge(TIME_FORMAT_COST * pattern.length);
   const time = toCalendarTime(toNumber(values[0]) ?? Number.NaN);
   return (time && formatTime(time, pattern)) || null;
 }
@@ -196,6 +216,6 @@ function formatTimestamp(values: readonly Value[], meter: WorkMeter): Value {
 function parseTimestamp(values: readonly Value[], meter: WorkMeter): Value {
   const text = requireString('parsetime', values, 0);
   const pattern = requireString('parsetime', values, 1);
-  meter.charge(COSTS.visit * pattern.length);
+  meter.charge(TIME_FORMAT_COST * pattern.length);
   return parseTime(text, pattern) ?? null;
 }
