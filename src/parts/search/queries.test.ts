@@ -438,6 +438,15 @@ test('forbidden keys are neither returned nor counted', () => {
   equal(shop.list('*=>[KNN 1 @at $v]', 'PARAMS 2 v', toBlob(0, 0), DIALECT_2), 'c');
 });
 
+test('a forbidden key cannot make a query too costly, which would reveal its words', () => {
+  const shop = createShop();
+  shop.put('secret', toHash({ body: 'echo '.repeat(20_000) }));
+  const phrase = `"${'echo '.repeat(200)}"`;
+  throws(() => shop.search(phrase), /too costly/);
+  shop.options = { nowMs: 0, mayRead: (key) => key !== 'secret' };
+  equal(shop.search(phrase).total, 0);
+});
+
 test('a document that has changed since it was indexed is tested again', () => {
   const shop = createShop();
   shop.stored.delete('c');

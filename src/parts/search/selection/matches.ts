@@ -174,10 +174,12 @@ export class Matches {
     const document = this.getDocument(number);
     this.meter.charge(COSTS.visit);
     if (this.#keys?.has(document.key) === false) return undefined;
-    const score = isTested ? this.#test(document) : 0;
-    if (score === undefined || mayRead === undefined) return score;
-    this.meter.charge(4 * COSTS.visit);
-    return mayRead(document.key) ? score : undefined;
+    if (mayRead !== undefined) {
+      this.meter.charge(4 * COSTS.visit);
+      // A test may be refused as too costly, which would reveal the words of a forbidden key.
+      if (!mayRead(document.key)) return undefined;
+    }
+    return isTested ? this.#test(document) : 0;
   }
 
   #test(document: Document): number | undefined {
