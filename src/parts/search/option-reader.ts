@@ -88,6 +88,11 @@ export class OptionReader {
     return parseCount(this.readText(option)) ?? refuseArgument(option);
   }
 
+  /** redis-py computes milliseconds from seconds, and then sends `1500.0`. Redis accepts that. */
+  readMilliseconds(option: string): number {
+    return parseCount(this.readText(option).replace(/\.0$/, '')) ?? refuseArgument(option);
+  }
+
   /** Reads a count and that many words. */
   readList(option: string): Buffer[] {
     const count = this.readCount(option);

@@ -179,7 +179,7 @@ function readOptions(definition: IndexDefinition, reader: OptionReader): Options
     else if (option === 'RETURN') options.returned = reader.readList(option);
     else if (option === 'INKEYS') options.keys = reader.readTexts(option);
     else if (option === 'INFIELDS') options.fieldNames = reader.readTexts(option);
-    else if (option === 'TIMEOUT') options.timeoutMs = reader.readCount(option);
+    else if (option === 'TIMEOUT') options.timeoutMs = reader.readMilliseconds(option);
     else if (option === 'DIALECT') options.dialect = readDialect(reader);
     else if (option === 'LANGUAGE') readLanguage(reader);
     else if (option === 'SCORER') readScorer(reader, options);

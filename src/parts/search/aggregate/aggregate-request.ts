@@ -249,13 +249,14 @@ function readLimit(reader: OptionReader, steps: Step[]): void {
 }
 
 function readCursorSettings(reader: OptionReader): CursorSettings {
-  const readPositive = (option: string) =>
-    reader.readCount(option) || refuseArgument(option, 'Value is outside acceptable bounds');
+  const refuseZero = (option: string) =>
+    refuseArgument(option, 'Value is outside acceptable bounds');
   let count = CURSOR_ROWS;
   let idleMsMax = CURSOR_IDLE_MS_MAX;
   for (;;) {
-    if (reader.skip('COUNT')) count = readPositive('COUNT');
-    else if (reader.skip('MAXIDLE')) idleMsMax = readPositive('MAXIDLE');
-    else return { count, idleMsMax: Math.min(idleMsMax, CURSOR_IDLE_MS_MAX) };
+    if (reader.skip('COUNT')) count = reader.readCount('COUNT') || refuseZero('COUNT');
+    else if (reader.skip('MAXIDLE')) {
+      idleMsMax = reader.readMilliseconds('MAXIDLE') || refuseZero('MAXIDLE');
+    } else return { count, idleMsMax: Math.min(idleMsMax, CURSOR_IDLE_MS_MAX) };
   }
 }

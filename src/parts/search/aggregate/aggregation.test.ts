@@ -2,13 +2,19 @@
 
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import * as fc from 'fast-check';
 import { AggregateRun, aggregate } from '../../../../test/support/search/aggregate-fixture.ts';
 import { SearchFixture, toBlob, toHash, toJson } from '../../../../test/support/search-fixture.ts';
+import { until } from '../../../../test/support/until.ts';
 import { finish } from '../../datatypes/steps.ts';
+import { DocumentStore } from '../document-store.ts';
 import { SearchError } from '../option-reader.ts';
 import { RowBatch } from './aggregation.ts';
+import { PIECE_BYTES } from './map-keys.ts';
 import { findTagField } from './tag-values.ts';
+import { measureCell } from './values.ts';
 
 const VECTOR = 'VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2';
 
@@ -213,6 +219,53 @@ test('memory grows with the groups and the page, and not with the matches', () =
   ok(measure('GROUPBY 1 @n LIMIT 0 1') > 1_000_000);
 });
 
+test('long values are told apart exactly, by keys that V8 hashes', (t) => {
+  const piece = 'x'.repeat(PIECE_BYTES);
+  const texts = ['1', piece, `${piece}a`, `a${piece}${piece}`, `b${piece}${piece}`, piece + piece];
+  const fixture = new SearchFixture('SCHEMA n NUMERIC');
+  for (const [n, text] of [...texts, ...texts].entries()) fixture.put(`k${n}`, toHash({ text }));
+  const additions = [t.mock.method(Map.prototype, 'set'), t.mock.method(Set.prototype, 'add')];
+  const groups = aggregate(fixture, '* LOAD 1 text GROUPBY 1 @text REDUCE COUNT 0 AS size');
+  const reducers = 'REDUCE COUNT_DISTINCT 1 @text AS size REDUCE TOLIST 1 @text AS texts';
+  const reduced = aggregate(fixture, '* LOAD 1 text GROUPBY 0', reducers);
+  const keys = additions.flatMap(({ mock }) => mock.calls.map((call) => call.arguments[0]));
+  t.mock.restoreAll();
+  deepEqual(
+    groups,
+    texts.toSorted().map((text) => ({ text, size: '2' })),
+  );
+  deepEqual(reduced, [{ size: `${texts.length}`, texts }]);
+  ok(keys.every((key) => typeof key !== 'string' || key.length < 2 * PIECE_BYTES));
+});
+
+test('a long list is measured once, however many cells refer to it', (t) => {
+  const list = Array<number>(10_000).fill(1);
+  const read = t.mock.fn(() => 1);
+  Object.defineProperty(list, 0, { get: read });
+  ok(measureCell(Array<number[]>(100).fill(list)) > 100 * 80_000);
+  equal(read.mock.callCount(), 1);
+});
+
+test('a cursor does not keep an index that has been dropped', async (t) => {
+  const openSnapshot = t.mock.method(DocumentStore.prototype, 'openSnapshot');
+  const openCursor = (steps: string) => {
+    const cursor = new AggregateRun(createLargeIndex(10), '*', steps, 'WITHCURSOR');
+    cursor.take({ rowsMax: 1 });
+    return cursor.aggregation;
+  };
+  const cursors = ['LOAD 1 n', 'LOAD 1 note', 'GROUPBY 1 @n', 'SORTBY 1 @n'].map(openCursor);
+  const stores = openSnapshot.mock.calls.map((call) => new WeakRef(call.this as DocumentStore));
+  equal(stores.length, cursors.length);
+  openSnapshot.mock.resetCalls();
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc') as () => void;
+  await until('the indexes are collected', () => {
+    collect();
+    return stores.every((store) => store.deref() === undefined);
+  });
+  ok(cursors.every(({ isDone }) => !isDone));
+});
+
 test('a waiting or closed aggregation keeps no replaced document in the index', () => {
   const fixture = createLargeIndex(5_000);
   const cursor = new AggregateRun(fixture, '* LOAD 2 n note WITHCURSOR');
@@ -242,6 +295,12 @@ test('FT.TAGVALS lists the tags of the visible documents', () => {
   );
   throws(() => findTagField(shop.index.definition, 'price'), /Not a tag field/);
   throws(() => findTagField(shop.index.definition, 'other'), /No such field/);
+});
+
+test('a time may be written as redis-py writes a float', () => {
+  const run = new AggregateRun(createShop(), '* TIMEOUT 500.0 WITHCURSOR MAXIDLE 1500.0');
+  const { search, cursor } = run.aggregation.plan.request;
+  deepEqual([search.timeoutMs, cursor?.idleMsMax], [500, 1_500]);
 });
 
 test('bad steps are refused, and what Kvorum lacks is refused by name', () => {

@@ -4,6 +4,7 @@
 
 import { type Steps, sortInSteps, stepsOf } from '../../datatypes/steps.ts';
 import { COSTS } from '../work-meter.ts';
+import { type MapKey, MapKeys } from './map-keys.ts';
 import type { Grouping } from './plan.ts';
 import type { Accumulator, ReducerContext } from './reducers.ts';
 import { Row, type RowStream, type StageContext } from './rows.ts';
@@ -52,9 +53,10 @@ export function* groupRows(input: RowStream, stage: Grouping, context: StageCont
 
 class GroupTable implements ReducerContext {
   readonly random: ReducerContext['random'];
+  readonly mapKeys = new MapKeys();
   readonly #stage: Grouping;
   readonly #context: StageContext;
-  readonly #groups = new Map<Value | undefined, Group>();
+  readonly #groups = new Map<Value | MapKey | undefined, Group>();
   #bytes = 0;
 
   constructor(stage: Grouping, context: StageContext) {
@@ -81,13 +83,14 @@ class GroupTable implements ReducerContext {
     for (const value of values) this.visit(value);
     // A single key needs no text of its own.
     const identity = values.length === 1 ? values[0] : identify(values);
-    let group = this.#groups.get(identity);
+    const mapKey = typeof identity === 'string' ? this.mapKeys.toKey(identity) : identity;
+    let group = this.#groups.get(mapKey);
     if (group === undefined) {
       const accumulators = this.#stage.reducers.map(({ begin }) => begin(this));
       group = { keys: [...keys], accumulators };
       this.hold(GROUP_BYTES + ACCUMULATOR_BYTES * accumulators.length);
       for (const key of [...keys, identity]) this.hold(measureCell(key));
-      this.#groups.set(identity, group);
+      this.#groups.set(mapKey, group);
     }
     this.#context.meter.charge(COSTS.visit * (1 + group.accumulators.length));
     for (const accumulator of group.accumulators) accumulator.add(cells);

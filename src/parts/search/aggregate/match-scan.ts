@@ -22,6 +22,13 @@ export interface ScanOptions extends Visibility {
   onMatch(key: string): void;
 }
 
+interface Scan {
+  /** Even finished steps refer to the index, which a waiting cursor must not keep in memory. */
+  steps: Steps<void> | undefined;
+  /** Each step adds rows to this list. */
+  readonly found: Row[];
+}
+
 export function scanMatches(
   store: DocumentStore,
   options: ScanOptions,
@@ -44,15 +51,12 @@ export function scanMatches(
     yield* store.reclaim();
     yield* findHits(store, search, hitOptions);
   }
-  return emitMatches(plan, { scan: scan(), found }, context);
+  return emitMatches(plan, { steps: scan(), found }, context);
 }
 
-/** Each step of `scan` adds rows to `found`. Without a later order, rows are ordered by key. */
-function* emitMatches(
-  plan: Plan,
-  { scan, found }: { scan: Steps<void>; found: Row[] },
-  context: StageContext,
-): RowStream {
+/** Without a later order, rows are ordered by key. */
+function* emitMatches(plan: Plan, scan: Scan, context: StageContext): RowStream {
+  const { found } = scan;
   const { meter, memory } = context;
   const { needsOrder, readSlots } = inspectFirstStages(plan);
   const isNearest = plan.request.search.query.nearest !== undefined;
@@ -60,7 +64,7 @@ function* emitMatches(
   let waiting: Row[] = [];
   try {
     for (let isDone = false; !isDone; yield) {
-      isDone = scan.next().done === true;
+      isDone = scan.steps?.next().done !== false;
       context.total += found.length;
       for (const row of found.splice(0)) {
         if (needsOrder || readSlots.some((slot) => row.cells[slot] === UNREAD)) {
@@ -72,7 +76,8 @@ function* emitMatches(
       }
     }
   } finally {
-    scan.return();
+    scan.steps?.return();
+    scan.steps = undefined;
   }
   if (isNearest || !needsOrder) waiting.reverse();
   else waiting = yield* sortInSteps(waiting, (one, other) => compareKeys(other, one));

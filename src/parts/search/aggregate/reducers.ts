@@ -4,6 +4,7 @@
 import type { RandomIndexes } from '../../datatypes/random-indexes.ts';
 import { afterSteps, type MaybeSteps, sortInSteps } from '../../datatypes/steps.ts';
 import { abbreviate, OptionReader, refuse, refuseUnsupported } from '../option-reader.ts';
+import type { MapKey, MapKeys } from './map-keys.ts';
 import {
   type Cell,
   compareForSorting,
@@ -24,6 +25,7 @@ const COLLECTED_NUMBER_BYTES = 24;
 
 export interface ReducerContext {
   readonly random: RandomIndexes;
+  readonly mapKeys: MapKeys;
   /** Counts the memory that accumulators keep. A negative number releases bytes. */
   hold(bytes: number): void;
   /** Counts the work of visiting a value. */
@@ -114,15 +116,16 @@ function count(): Accumulator {
 
 function countDistinct(slot: number): Reducer['begin'] {
   return (context) => {
-    const seen = new Set<string>();
+    const seen = new Set<MapKey>();
     return {
       add(cells) {
         const value = readCell(cells[slot]) ?? null;
         if (value === null) return;
         context.visit(value);
         const identity = identify(value);
-        if (!seen.has(identity)) context.hold(ENTRY_BYTES + measureCell(identity));
-        seen.add(identity);
+        const key = context.mapKeys.toKey(identity);
+        if (!seen.has(key)) context.hold(ENTRY_BYTES + measureCell(identity));
+        seen.add(key);
       },
       finish: () => seen.size,
     };
@@ -207,12 +210,13 @@ function parseQuantile(reader: OptionReader, readSlot: () => number): Reducer['b
 
 function listDistinct(slot: number): Reducer['begin'] {
   return (context) => {
-    const values = new Map<string, Value>();
+    const values = new Map<MapKey, Value>();
     const add = (value: Value) => {
       const identity = identify(value);
-      if (values.has(identity)) return;
+      const key = context.mapKeys.toKey(identity);
+      if (values.has(key)) return;
       context.hold(ENTRY_BYTES + measureCell(identity) + measureCell(value));
-      values.set(identity, value);
+      values.set(key, value);
     };
     return {
       add: (cells) => forEachElement(cells[slot], context, add),

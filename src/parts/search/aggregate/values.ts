@@ -35,6 +35,10 @@ const NUMBER_BYTES = 24;
 const STRING_BYTES = 32;
 const LIST_BYTES = 56;
 
+/** Many cells may refer to one list, so a list of more bytes is measured only once. */
+const REMEASURED_BYTES_MAX = 16 * 1024;
+const listSizes = new WeakMap<readonly Value[], number>();
+
 export function isList(cell: Cell): cell is readonly Value[] {
   return Array.isArray(cell);
 }
@@ -48,9 +52,13 @@ export function readCell(cell: Cell): Value | undefined {
 export function measureCell(cell: Cell): number {
   if (typeof cell === 'string') return STRING_BYTES + cell.length;
   if (cell instanceof FormattedValue) return measureCell(cell.value) + measureCell(cell.text);
-  if (!isList(cell)) return NUMBER_BYTES;
+  return isList(cell) ? (listSizes.get(cell) ?? measureList(cell)) : NUMBER_BYTES;
+}
+
+function measureList(list: readonly Value[]): number {
   let bytes = LIST_BYTES;
-  for (const element of cell) bytes += measureCell(element);
+  for (const element of list) bytes += measureCell(element);
+  if (bytes > REMEASURED_BYTES_MAX) listSizes.set(list, bytes);
   return bytes;
 }
 
