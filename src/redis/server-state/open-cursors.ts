@@ -10,6 +10,7 @@ import { NODE_NUMBER_MAX } from '../../dynamo/causality/dot.ts';
 import type { Aggregation } from '../../parts/search/aggregate/aggregation.ts';
 import { refuse } from '../../parts/search/option-reader.ts';
 import type { AggregationRights } from '../commands/search/aggregation-rights.ts';
+import type { CursorCounts } from '../commands/search/search-replies.ts';
 import type { ResultMemory } from './result-memory.ts';
 
 /** Redis allows 128 for each index. */
@@ -59,6 +60,17 @@ export class OpenCursors {
 
   get size(): number {
     return this.#entries.size;
+  }
+
+  count(index: { readonly database: number; readonly name: string }): CursorCounts {
+    let idle = 0;
+    let ofIndex = 0;
+    for (const { cursor, idleTimer } of this.#entries.values()) {
+      const { name } = cursor.aggregation.plan.definition;
+      if (idleTimer !== undefined) idle += 1;
+      if (cursor.database === index.database && name === index.name) ofIndex += 1;
+    }
+    return { total: this.size, idle, ofIndex, capacity: CURSORS_MAX };
   }
 
   /** Returns the id of a new cursor, which is being read until pause(). */

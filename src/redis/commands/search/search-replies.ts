@@ -44,7 +44,6 @@ const UNUSED_FIGURES = [
   'offset_bits_per_record_avg',
 ];
 const UNUSED_GC_FIGURES = ['bytes_collected', 'total_ms_run', 'total_cycles'];
-const UNUSED_CURSOR_FIGURES = ['global_idle', 'global_total', 'index_capacity', 'index_total'];
 
 type Entry = readonly [string, Reply];
 
@@ -141,12 +140,26 @@ interface IncompleteIndex {
   readonly overflow: string | undefined;
 }
 
+/** The open cursors of this node. */
+export interface CursorCounts {
+  readonly total: number;
+  /** The cursors that no command is reading. */
+  readonly idle: number;
+  readonly ofIndex: number;
+  readonly capacity: number;
+}
+
+interface NodeFigures {
+  readonly cursors?: CursorCounts;
+  readonly incomplete?: IncompleteIndex;
+}
+
 /** `documents` is the number of documents that have not expired. An incomplete index is empty. */
 export function infoReply(
   index: SearchIndex,
   documents: number,
   protocol: 2 | 3,
-  incomplete?: IncompleteIndex,
+  { cursors, incomplete }: NodeFigures = {},
 ): Reply {
   const { definition, failures } = index;
   const overflow = incomplete?.overflow;
@@ -166,7 +179,7 @@ export function infoReply(
     ['indexing', incomplete !== undefined && overflow === undefined ? 1 : 0],
     ['percent_indexed', toDouble(incomplete === undefined ? 1 : 0)],
     ['gc_stats', toMap(toZeros(UNUSED_GC_FIGURES))],
-    ['cursor_stats', toMap(toZeros(UNUSED_CURSOR_FIGURES))],
+    ['cursor_stats', describeCursors(cursors)],
   ];
   if (definition.stopWords !== DEFAULT_STOP_WORDS) {
     entries.push(['stopwords_list', [...definition.stopWords].map(toBytes)]);
@@ -182,6 +195,15 @@ export function infoReply(
   ]);
   const memory = toDouble((incomplete ?? index).memoryBytes / MEBIBYTE);
   return toMap([...entries, ['total_index_memory_sz_mb', memory], ['Index Errors', errors]]);
+}
+
+function describeCursors(cursors: CursorCounts | undefined): Reply {
+  return toMap([
+    ['global_idle', cursors?.idle ?? 0],
+    ['global_total', cursors?.total ?? 0],
+    ['index_capacity', cursors?.capacity ?? 0],
+    ['index_total', cursors?.ofIndex ?? 0],
+  ]);
 }
 
 function describeDefinition(definition: IndexDefinition): Reply {

@@ -3,8 +3,11 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { KvorumError } from '../../../../../src/base/errors.ts';
+import { CURSOR_RELEASE } from '../../../../../src/base/release.ts';
 import { CURSORS_MAX } from '../../../../../src/redis/server-state/open-cursors.ts';
 import { ReplyError, type Value } from '../../../../cluster/redis-client.ts';
+import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
 import { beginSearch, CREATE } from '../../../../scenarios/test-search-scenario.ts';
 
 const FACETS = 'FT.AGGREGATE docs * GROUPBY 1 @color REDUCE SUM 1 @size AS sum';
@@ -16,8 +19,8 @@ function show(reply: Value): unknown {
   return Array.isArray(reply) ? reply.map(show) : reply;
 }
 
-async function begin() {
-  const search = await beginSearch();
+async function begin(options: RedisClusterOptions = {}) {
+  const search = await beginSearch(3, options);
   /** Uses a new connection, and returns the last reply. */
   async function send(name: string, ...lines: string[]): Promise<unknown> {
     const commands = lines.map((line) => line.split(' '));
@@ -104,6 +107,71 @@ test('the cursors of a node are limited, and idle cursors make room', async () =
   match(String(await send('n1', CURSOR)), /1024 open cursors.*FT.CURSOR DEL/);
   await world.runFor(5_000);
   await openCursor(CURSOR);
+});
+
+test('the memory of cursors is limited, and FT.INFO counts them', async () => {
+  const limits = { repliesBytesMax: 2 * 1024 * 1024 };
+  const { fill, send, openCursor } = await begin({ server: { limits } });
+  const countCursors = async (index: string) => {
+    const info = (await send('n1', `FT.INFO ${index}`)) as unknown[];
+    return (info[info.indexOf('cursor_stats') + 1] as unknown[]).join(' ');
+  };
+  await fill(2_000);
+  await send('n1', 'FT.CREATE other PREFIX 1 other: SCHEMA size NUMERIC');
+  const first = await openCursor(CURSOR);
+  await openCursor(CURSOR);
+  match(String(await send('n1', CURSOR)), /would take more than 524288 bytes.*FT.CURSOR DEL/);
+  const ofNode = 'global_idle 2 global_total 2 index_capacity 1024';
+  equal(await countCursors('docs'), `${ofNode} index_total 2`);
+  equal(await countCursors('other'), `${ofNode} index_total 0`);
+  equal(await send('n2', `FT.CURSOR DEL docs ${first}`), 'OK');
+  await openCursor(CURSOR);
+});
+
+test('a cursor ends if a batch is lost, so that no read skips rows', async (t) => {
+  const { nodeOf, world, send, openCursor } = await begin();
+  for (const name of ['n1', 'n2']) {
+    const read = `FT.CURSOR READ docs ${await openCursor(CURSOR)}`;
+    const { search } = nodeOf(name);
+    const run = search.run.bind(search);
+    // The node fails as if it had waited for memory in vain, once the rows have been taken.
+    const failure = t.mock.method(search, 'run', async (...args: Parameters<typeof run>) => {
+      const result = await run(...args);
+      if (!Array.isArray((result as { value?: unknown } | undefined)?.value)) return result;
+      throw new KvorumError('OVERLOADED', 'the reply has no memory', 'Try again.');
+    });
+    match(String(await send(name, read)), /the reply has no memory/);
+    failure.mock.restore();
+    await world.runFor(100);
+    match(String(await send(name, read)), /^Cursor not found/, name);
+  }
+});
+
+test('another node passes on a row that fits into a frame, and refuses a larger row', async () => {
+  const { send, openCursor } = await begin();
+  const text = 'x'.repeat(100_000);
+  await send('n1', `HSET doc:2 text ${text}`);
+  const readThrough = async (name: string, copies: number) => {
+    const long = `format("${'%s'.repeat(copies)}"${',@text'.repeat(copies)})`;
+    const steps = `LOAD 1 text APPLY case(exists(@text),${long},"") AS text`;
+    const id = await openCursor(`FT.AGGREGATE docs * ${steps} WITHCURSOR COUNT 1`);
+    return { id, reply: await send(name, `FT.CURSOR READ docs ${id}`) };
+  };
+  const measure = (reply: unknown) => (reply as [[1, string[]]])[0][1][1]?.length;
+  equal(measure((await readThrough('n2', 209)).reply), 20_900_000);
+  equal(measure((await readThrough('n1', 210)).reply), 21_000_000);
+  const { id, reply } = await readThrough('n2', 210);
+  match(String(reply), /cannot be read through another node/);
+  match(String(await send('n1', `FT.CURSOR READ docs ${id}`)), /^Cursor not found/);
+});
+
+test('until the upgrade is complete, only the node of a cursor serves it', async () => {
+  const { send, openCursor } = await begin({ release: CURSOR_RELEASE - 1 });
+  const id = await openCursor(CURSOR);
+  for (const action of ['READ', 'DEL']) {
+    match(String(await send('n2', `FT.CURSOR ${action} docs ${id}`)), /upgrade of the cluster/);
+  }
+  deepEqual(await send('n1', `FT.CURSOR READ docs ${id}`), [[1, ['__key', 'doc:2']], id]);
 });
 
 test('a user sees nothing of the keys that it may not read', async () => {

@@ -17,13 +17,18 @@ import type { Field } from '../../../../parts/search/schema-field.ts';
 import { ARGUMENTS_MAX } from '../../../../parts/search/search-request.ts';
 import { NO_KEYS } from '../../../../redis/commands/command.ts';
 import { bytesOf, OK, type Reply } from '../../../../redis/commands/replies/reply.ts';
-import { aggregateReply, tagsReply } from '../../../../redis/commands/search/aggregate-replies.ts';
+import {
+  type AggregateResult,
+  aggregateReply,
+  tagsReply,
+} from '../../../../redis/commands/search/aggregate-replies.ts';
 import { AggregationRights } from '../../../../redis/commands/search/aggregation-rights.ts';
 import { findReadableKeys } from '../../../../redis/commands/search/index-rights.ts';
 import type { RowTraits } from '../../../../redis/commands/traits.ts';
 import type { ClientCall, ServerRow } from '../../../../redis/server-state/client-call.ts';
+import type { CursorOwner } from '../../../../redis/server-state/open-cursors.ts';
 import { fillBatch, openCursor } from './aggregation-batches.ts';
-import { type CursorRequest, sendCursorRequest } from './cursor-requests.ts';
+import { abandonCursor, type CursorName, sendCursorRequest } from './cursor-requests.ts';
 import { RunningQuery } from './running-query.ts';
 import {
   INDEX_USE,
@@ -123,7 +128,7 @@ async function aggregate(call: ClientCall, query: RunningQuery): Promise<Reply> 
   if (plan.request.cursor !== undefined) {
     const planBytes = PLAN_BYTES + PLAN_BYTES_PER_BYTE * bytesOf(call.args);
     const result = await openCursor(call, query, { ...source, ...plan.request.cursor, planBytes });
-    return query.run(aggregateReply(result, call.session));
+    return replyWithBatch(call, query, result);
   }
   const batch = new RowBatch();
   try {
@@ -151,7 +156,21 @@ async function readCursor(call: ClientCall, query: RunningQuery): Promise<Reply>
   if (!reader.isAtEnd) refuse(`Unknown argument \`${abbreviate(reader.readText('READ'))}\``);
   const request = { ...nameCursor(call), count: Math.min(count, Number.MAX_SAFE_INTEGER) };
   const result = await sendCursorRequest(call, query, { ...request, action: 'read' });
-  return query.run(aggregateReply(result, call.session));
+  return replyWithBatch(call, query, result);
+}
+
+/** If the rows do not reach the client, the cursor ends, because its next read would skip them. */
+async function replyWithBatch(
+  call: ClientCall,
+  query: RunningQuery,
+  result: AggregateResult,
+): Promise<Reply> {
+  try {
+    return await query.run(aggregateReply(result, call.session));
+  } catch (error) {
+    if (result.cursorId) abandonCursor(call, { ...nameOwner(call), id: result.cursorId });
+    throw error;
+  }
 }
 
 async function deleteCursor(call: ClientCall, query: RunningQuery): Promise<Reply> {
@@ -160,10 +179,14 @@ async function deleteCursor(call: ClientCall, query: RunningQuery): Promise<Repl
 }
 
 /** As in Redis, the name of the index does not matter. */
-function nameCursor(call: ClientCall): Pick<CursorRequest, 'id' | 'user' | 'database'> {
+function nameCursor(call: ClientCall): CursorName {
   const id = parseCount(toByteString(call.args[3] as Buffer));
   if (id === undefined || !Number.isSafeInteger(id)) return refuse('Bad cursor ID');
-  return { id, user: call.session.account.name, database: indexNameOf(call).database };
+  return { ...nameOwner(call), id };
+}
+
+function nameOwner(call: ClientCall): CursorOwner {
+  return { user: call.session.account.name, database: indexNameOf(call).database };
 }
 
 async function listTags(call: ClientCall, query: RunningQuery): Promise<Reply> {

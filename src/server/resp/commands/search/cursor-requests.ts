@@ -33,13 +33,18 @@ import { RunningQuery } from './running-query.ts';
 
 /** The node of the cursor reports its own timeout first. */
 const RESPONSE_MS_MAX = READ_MS_MAX + 5_000;
-/** This leaves room in a frame for the lengths of the values. */
+/** A response with rows of this size fits into a frame. */
 const SENT_BYTES_MAX = FRAME_BYTES_MAX - 4 * 1024 * 1024;
+/** The form and the length of a value take at most this many bytes. */
+const VALUE_HEADER_BYTES = 5;
 const NO_ROWS: AggregateResult = { total: 0, rows: [], cursorId: 0 };
 
-export interface CursorRequest extends CursorOwner {
-  readonly action: 'read' | 'delete';
+export interface CursorName extends CursorOwner {
   readonly id: number;
+}
+
+export interface CursorRequest extends CursorName {
+  readonly action: 'read' | 'delete';
   /** It is 0 if the command has no COUNT. */
   readonly count: number;
 }
@@ -81,10 +86,11 @@ export const USE_CURSOR = new PeerCall('use-cursor', {
 });
 
 export async function sendCursorRequest(
-  { server, store }: ClientCall,
+  call: ClientCall,
   query: RunningQuery,
   request: CursorRequest,
 ): Promise<AggregateResult> {
+  const { server, store } = call;
   const { servers } = store;
   const node = findNodeOfCursor(request.id);
   if (!servers.others.includes(node)) {
@@ -100,12 +106,19 @@ export async function sendCursorRequest(
   const [response] = (await servers.broadcast(USE_CURSOR.encode(request), options)) ?? [];
   if (response === undefined) {
     // The rows may be lost, and another read would then skip them.
-    servers.requestFromNode(node, USE_CURSOR.encode({ ...request, action: 'delete' }));
+    abandonCursor(call, request);
     refuse('ERR the node of the cursor does not respond. Repeat FT.AGGREGATE.');
   }
   if (response.error !== undefined) refuse(response.error);
   query.add(bytesOf(response.rows));
   return response;
+}
+
+/** Closes a cursor, and does not wait for its node. */
+export function abandonCursor({ server, store: { servers } }: ClientCall, name: CursorName): void {
+  const node = findNodeOfCursor(name.id);
+  if (!servers.others.includes(node)) server.cursors.delete(name.id, name);
+  else servers.requestFromNode(node, USE_CURSOR.encode({ ...name, action: 'delete', count: 0 }));
 }
 
 export function handleCursorCalls(store: Store, server: RespServerInfo): void {
@@ -131,12 +144,17 @@ async function servePeer(
   const result = await RunningQuery.answer(caller, search, (query) =>
     serveRequest(request, { query, cursors, search }),
   );
-  if (bytesOf(result.rows) <= SENT_BYTES_MAX) return result;
+  if (measureEncoded(result.rows) <= SENT_BYTES_MAX) return result;
   cursors.remove(request.id);
   return refuse(
     `ERR a row of more than ${SENT_BYTES_MAX} bytes cannot be read through another node. ` +
       'Load fewer fields, or use the connection of FT.AGGREGATE.',
   );
+}
+
+function measureEncoded(value: Printed): number {
+  if (value === null || typeof value === 'string') return VALUE_HEADER_BYTES + (value?.length ?? 0);
+  return value.reduce((bytes, element) => bytes + measureEncoded(element), VALUE_HEADER_BYTES);
 }
 
 interface CursorNode {

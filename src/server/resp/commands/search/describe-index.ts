@@ -22,7 +22,9 @@ export async function describeIndex(call: ClientCall, search: SearchIndexes): Pr
   };
   try {
     const index = await openIndex(call, search, { name: indexNameOf(call), checkActive });
-    return infoReply(index, await search.run(index.count(store.wallMs())), session.protocol);
+    const documents = await search.run(index.count(store.wallMs()));
+    const cursors = server.cursors.count({ ...indexNameOf(call), name: index.definition.name });
+    return infoReply(index, documents, session.protocol, { cursors });
   } catch (error) {
     if (hasCode(error, 'OUT_OF_MEMORY')) return await describeIncomplete(call, search, error);
     if (error !== WAITED_TOO_LONG && !hasCode(error, 'OVERLOADED')) throw error;
@@ -41,7 +43,10 @@ async function describeIncomplete(
   const state = search.stateOf(record);
   const empty = new SearchIndex(parseRecordedDefinition(record.words));
   return infoReply(empty, state?.documents ?? 0, call.session.protocol, {
-    memoryBytes: state?.memoryBytes ?? 0,
-    overflow: (overflow ?? state?.overflow)?.message,
+    cursors: call.server.cursors.count({ ...indexNameOf(call), name: empty.definition.name }),
+    incomplete: {
+      memoryBytes: state?.memoryBytes ?? 0,
+      overflow: (overflow ?? state?.overflow)?.message,
+    },
   });
 }
