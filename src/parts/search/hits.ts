@@ -10,6 +10,7 @@ import type { SearchRequest, SortOrder } from './search-request.ts';
 import { Matches, type Visibility } from './selection/matches.ts';
 import { measureNearest } from './selection/nearest.ts';
 import { partition, Ranking } from './selection/ranking.ts';
+import { type Explanation, measureExplanation } from './selection/score-explanation.ts';
 import { COSTS } from './work-meter.ts';
 
 export type { Visibility };
@@ -25,6 +26,7 @@ export interface Hit {
   readonly digest: number;
   /** It is 0 if the request neither shows scores nor is ordered by them. */
   readonly score: number;
+  readonly explanation?: Explanation | undefined;
   /** One distance for each probe of the request. */
   readonly distances: readonly (number | undefined)[];
   readonly sortValue: Value | undefined;
@@ -222,7 +224,7 @@ class HitFinder {
 
   *#createHits(ranked: readonly Ranked[]): Steps<Hit[]> {
     const matches = this.#matches;
-    const { sortOrder, query, hasScores } = this.#request;
+    const { sortOrder, query, hasScores, explainsScores } = this.#request;
     const isByScore = sortOrder === undefined && query.nearest === undefined;
     const hits: Hit[] = [];
     for (const { number, value } of ranked) {
@@ -230,10 +232,17 @@ class HitFinder {
       let score = 0;
       if (isByScore) score = value as number;
       else if (hasScores) score = matches.score(document);
-      hits.push(this.createHit(document, score, query.nearest && (value as number)));
+      const hit = this.createHit(document, score, query.nearest && (value as number));
+      hits.push(explainsScores ? { ...hit, explanation: this.#explain(document) } : hit);
       if (matches.meter.isStepOver()) yield;
     }
     return hits;
+  }
+
+  #explain(document: Document): Explanation {
+    const explanation = this.#matches.explain(this.#request.query, document);
+    this.#memory?.add(measureExplanation(explanation));
+    return explanation;
   }
 }
 

@@ -160,7 +160,7 @@ export class ResultPage {
   *#confirm(indexed: Hit, reader: SourceReader): Steps<Hit | undefined> {
     if (computeDigest(this.#definition, reader.source) === indexed.digest) return indexed;
     const hit = yield* retestDocument(this.#definition, this.request, { key: indexed.key, reader });
-    return hit && { ...hit, score: indexed.score };
+    return hit && { ...hit, score: indexed.score, explanation: indexed.explanation };
   }
 
   #addRow(row: Row): void {

@@ -34,6 +34,7 @@ const DIALECT_MAX = 4;
 const TANH_FACTOR_MAX = 10_000;
 
 const FLAGS = [
+  'EXPLAINSCORE',
   'INORDER',
   'NOCONTENT',
   'NOSTOPWORDS',
@@ -45,7 +46,7 @@ const FLAGS = [
   'WITHCOUNT',
   'WITHOUTCOUNT',
 ] as const;
-const UNSUPPORTED_OPTIONS = ['EXPANDER', 'EXPLAINSCORE', 'HIGHLIGHT', 'SUMMARIZE'];
+const UNSUPPORTED_OPTIONS = ['EXPANDER', 'HIGHLIGHT', 'SUMMARIZE'];
 const UNSUPPORTED_SCORERS = ['BM25STD.NORM', 'HAMMING'];
 
 /** A value in a result: a distance, by its index in `probes`, or a part of the document. */
@@ -71,6 +72,7 @@ export interface SearchRequest {
   /** Whether a result has only its key, only the columns, or the columns and the document. */
   readonly content: 'none' | 'columns' | 'document';
   readonly hasScores: boolean;
+  readonly explainsScores: boolean;
   /** Each payload is null, because FT.CREATE refuses PAYLOAD_FIELD. */
   readonly hasPayloads: boolean;
   readonly hasSortKeys: boolean;
@@ -104,6 +106,9 @@ export function parseSearchRequest(
   const text = reader.readBytes('FT.SEARCH');
   const options = readOptions(definition, reader);
   const { flags, returned, sortName } = options;
+  if (flags.has('EXPLAINSCORE') && !flags.has('WITHSCORES')) {
+    refuse('EXPLAINSCORE must be accompanied with WITHSCORES');
+  }
   const query = buildQuery(definition, text, options);
   const probes = listNamedProbes(query);
   const named = nameColumns(definition, probes);
@@ -130,6 +135,7 @@ export function parseSearchRequest(
     columns: returned === undefined ? implied : parseColumns(definition, returned, named),
     content: hasContent ? (returned === undefined ? 'document' : 'columns') : 'none',
     hasScores: flags.has('WITHSCORES'),
+    explainsScores: flags.has('EXPLAINSCORE'),
     hasPayloads: flags.has('WITHPAYLOADS'),
     hasSortKeys: flags.has('WITHSORTKEYS'),
     dialect: options.dialect,

@@ -8,13 +8,14 @@ import type { Steps } from '../../datatypes/steps.ts';
 import { ClauseBinder, type KeyFilter } from '../clause-binder.ts';
 import type { Document, DocumentStore, Postings, Snapshot } from '../document-store.ts';
 import { findCandidates, type Matcher, NO_MATCH } from '../matchers.ts';
-import type { Clause, VectorProbe } from '../query.ts';
+import type { Clause, Query, VectorProbe } from '../query.ts';
 import type { SearchRequest } from '../search-request.ts';
 import { DistanceBounds } from '../vector-codes/distance-bounds.ts';
 import { COSTS, WorkMeter } from '../work-meter.ts';
 import { ClauseBitmaps } from './clause-bitmaps.ts';
 import type { DocumentBitmap } from './document-bitmap.ts';
 import type { Column } from './document-table.ts';
+import { type Explanation, explainScore } from './score-explanation.ts';
 
 /** Up to this share of all documents, visiting each is cheaper than bitmaps or blocks of codes. */
 const FEW_SHARE_MAX = 1 / 128;
@@ -124,6 +125,11 @@ export class Matches {
     const score = this.#test(document);
     assert(score !== undefined, 'the postings and the matchers find the same documents');
     return score;
+  }
+
+  /** Explains the score of a document that has been visited. */
+  explain(query: Query, document: Document): Explanation {
+    return explainScore(this.#binder, query, { document, score: this.score(document) });
   }
 
   *#findCandidates(filter: Clause): Steps<void> {

@@ -1,6 +1,6 @@
 // The shapes of the replies of FT.SEARCH and FT.INFO, in both protocols.
 
-import { deepEqual, notDeepEqual, ok } from 'node:assert/strict';
+import { deepEqual, notDeepEqual, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SearchFixture, toHash } from '../../../../test/support/search-fixture.ts';
 import { finish } from '../../../parts/datatypes/steps.ts';
@@ -43,6 +43,20 @@ test('FT.SEARCH lists keys with their scores, sort keys and fields', () => {
   deepEqual(decodeResults(cities.search('*', 'NOCONTENT'), 2), [1, 'c:1']);
   const withPayloads = cities.search('*', 'NOCONTENT WITHPAYLOADS PAYLOAD unused');
   deepEqual(decodeResults(withPayloads, 2), [1, 'c:1', null]);
+});
+
+test('EXPLAINSCORE pairs a score with the tree of the clauses that match', () => {
+  const options = 'NOCONTENT WITHSCORES EXPLAINSCORE SCORER DISMAX DIALECT 2';
+  const page = cities.search('(bonn | köln=>{$weight: 3}) @size:[1 9] -mainz', options);
+  const union = ['or: 3', [['weight 3: 3', ['word köln: 1']]]];
+  const clauses = ['and: 4', [union, 'range @size: 1', 'not: 0']];
+  const score = ['4', ['DISMAX (document score 1, length 1): 4', [clauses]]];
+  deepEqual(decodeResults(page, 2), [1, 'c:1', score]);
+  deepEqual((decodeResults(page, 3) as { results: unknown }).results, [
+    { id: 'c:1', score, values: [] },
+  ]);
+  throws(() => cities.search('*', 'EXPLAINSCORE'), /must be accompanied with WITHSCORES/);
+  throws(() => cities.search('köln '.repeat(300), options), /at most 256 clauses/);
 });
 
 test('a long reply is encoded in steps, to the same bytes as its values', () => {

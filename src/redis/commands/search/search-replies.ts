@@ -8,6 +8,7 @@ import { formatNumber } from '../../../parts/search/result-values.ts';
 import type { Field, Flag } from '../../../parts/search/schema-field.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import type { SearchRequest } from '../../../parts/search/search-request.ts';
+import type { Explanation } from '../../../parts/search/selection/score-explanation.ts';
 import { DEFAULT_STOP_WORDS } from '../../../parts/search/words.ts';
 import { map, type Reply, simple } from '../replies/reply.ts';
 import { RespWriter } from '../replies/resp-writer.ts';
@@ -116,7 +117,7 @@ export function encodeItems(items: readonly Reply[], protocol: 2 | 3): Buffer[] 
 
 function describeRow(request: SearchRequest, row: Row): Entry[] {
   const entries: Entry[] = [['id', toBytes(row.key)]];
-  if (request.hasScores) entries.push(['score', toDouble(row.score)]);
+  if (request.hasScores) entries.push(['score', describeScore(row)]);
   if (request.hasPayloads) entries.push(['payload', null]);
   if (request.hasSortKeys) entries.push(['sortkey', formatSortKey(row)]);
   if (request.content !== 'none') {
@@ -126,6 +127,16 @@ function describeRow(request: SearchRequest, row: Row): Entry[] {
     ]);
   }
   return entries;
+}
+
+function describeScore({ score, explanation }: Row): Reply {
+  return explanation === undefined ? toDouble(score) : [toDouble(score), toTree(explanation)];
+}
+
+function toTree(explanation: Explanation): Reply {
+  if (typeof explanation === 'string') return toBytes(explanation);
+  const [line, parts] = explanation;
+  return [toBytes(line), parts.map(toTree)];
 }
 
 function formatSortKey({ sortValue }: Row): Reply {
