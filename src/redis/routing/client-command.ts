@@ -129,7 +129,7 @@ export class ClientCommand extends Proposal implements ReplyReceiver, ResultHold
   #stage: Stage = 'arrived';
   readonly #owner: CommandOwner;
   /** The memory of the query results in the reply. */
-  #results: ResultReservation[] | undefined;
+  #results: { readonly reservations: ResultReservation[]; bytes: number } | undefined;
 
   constructor(owner: CommandOwner, spec: ServerCommand | undefined, args: readonly Buffer[]) {
     super();
@@ -151,15 +151,21 @@ export class ClientCommand extends Proposal implements ReplyReceiver, ResultHold
     this.#owner.onReply(this, reply);
   }
 
+  get resultBytes(): number {
+    return this.#results?.bytes ?? 0;
+  }
+
   holdResult(result: ResultReservation): void {
-    this.#results ??= [];
-    this.#results.push(result);
+    this.#results ??= { reservations: [], bytes: 0 };
+    this.#results.reservations.push(result);
+    this.#results.bytes += result.bytes;
   }
 
   /** Call it when the reply is written or dropped. */
   releaseResults(): void {
     if (this.#results === undefined) return;
-    for (const result of this.#results.splice(0)) result.release();
+    for (const result of this.#results.reservations) result.release();
+    this.#results = undefined;
   }
 
   /** Reports that the command has had all its effects, although its reply is not complete yet. */
@@ -182,6 +188,8 @@ export class ClientCommand extends Proposal implements ReplyReceiver, ResultHold
     assert(this.isDone || this.state === 'preparing', 'no reply precedes the result of the leader');
     this.#stage = 'answered';
     this.reply = reply;
+    if (this.#results === undefined) return;
+    for (const result of this.#results.reservations) result.finish();
   }
 
   markFinished(): void {

@@ -80,6 +80,17 @@ test('a query does not take the turn from an earlier query of its connection', (
   equal(later.hasRoom, true);
 });
 
+test('a query is not refused while it waits for an earlier query of its connection', async () => {
+  const { world, memory, reserve } = setUp();
+  const connection = {};
+  const earlier = reserve(0, connection);
+  const waiting = reserve(40 * MIB, connection).waitForRoom();
+  await world.runFor(45_000);
+  earlier.finish();
+  await world.settle(waiting);
+  deepEqual(memory.counters, { waits: 1, refusals: 0 });
+});
+
 test('cursors have a quarter of the budget, and never stop the query with the turn', () => {
   const { budget, memory, reserve } = setUp();
   deepEqual([memory.takeForCursor(64 * MIB), memory.takeForCursor(1)], [true, false]);

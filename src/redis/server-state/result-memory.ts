@@ -10,7 +10,8 @@
 // - One query at a time has the turn, and grows beyond that share. It waits only for results that
 //   are on their way to their clients, which need no further memory to leave.
 //
-// A connection writes its replies in order. So only its oldest running query may get the turn.
+// A connection writes its replies in order. So only its oldest running query may get the turn. The
+// results of a transaction leave together, so the transaction keeps the turn until it has its reply.
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -59,9 +60,20 @@ export interface ResultReservation {
   release(): void;
 }
 
-/** The record of a command, which releases its results when it writes its reply. */
+/**
+ * The record of a command. It finishes its results when it has its reply, and releases them when it
+ * writes that reply.
+ */
 export interface ResultHolder {
+  /** The memory of the results that it holds. */
+  readonly resultBytes: number;
   holdResult(result: ResultReservation): void;
+}
+
+interface ReservationOptions {
+  readonly holder?: ResultHolder | undefined;
+  /** Called regularly during a wait. If it throws, the wait rejects with that error. */
+  readonly checkActive?: () => void;
 }
 
 interface ConnectionQueries {
@@ -71,7 +83,7 @@ interface ConnectionQueries {
   largeBytes: number;
 }
 
-interface Account {
+interface Account extends ReservationOptions {
   readonly queries: ConnectionQueries;
   bytes: number;
   /** Whether the bytes count in the common share, because the query has not had the turn. */
@@ -81,7 +93,8 @@ interface Account {
 
 interface Wait extends PromiseWithResolvers<void> {
   readonly expectedBytes: number;
-  readonly sinceMs: number;
+  /** When the wait began, or was last seen to depend on an earlier query of its connection. */
+  sinceMs: number;
 }
 
 export class ResultMemory {
@@ -126,10 +139,10 @@ export class ResultMemory {
   }
 
   /** Call it when a query starts, so that the queries of a connection are known in their order. */
-  reserve(connection: object): ResultReservation {
+  reserve(connection: object, options: ReservationOptions = {}): ResultReservation {
     const queries = this.#connections.get(connection) ?? { running: new Set(), largeBytes: 0 };
     this.#connections.set(connection, queries);
-    const account: Account = { queries, bytes: 0, isCommon: true, isReleased: false };
+    const account: Account = { ...options, queries, bytes: 0, isCommon: true, isReleased: false };
     queries.running.add(account);
     const hasRoom = () => this.#hasRoom(account);
     return {
@@ -184,9 +197,8 @@ export class ResultMemory {
     if (account.isCommon) {
       const freeBytes = COMMON_SHARE * usableBytes - this.#commonBytes - expectedBytes;
       if (!isSpent && account.bytes + expectedBytes < freeBytes) return true;
-      const isOldest = queries.running.values().next().value === account;
-      if (this.#turn !== undefined || !isOldest) return false;
-      this.#turn = account;
+      if (!isOldest(account) || !haveSameReply(this.#turn ?? account, account)) return false;
+      this.#turn ??= account;
       this.#commonBytes -= account.bytes;
       queries.largeBytes += account.bytes;
       account.isCommon = false;
@@ -224,16 +236,29 @@ export class ResultMemory {
   }
 
   #endWaits(): void {
-    const nowMs = this.#clock.monotonicMs();
     for (const [account, wait] of this.#waits) {
-      if (this.#tryAdd(account, wait.expectedBytes)) wait.resolve();
-      else if (nowMs - Math.max(wait.sinceMs, this.#progressMs) >= WAIT_MS_MAX) {
-        this.counters.refusals += 1;
-        this.#refusedMs = nowMs;
-        wait.reject(NO_MEMORY);
-      } else continue;
+      try {
+        account.checkActive?.();
+        if (!this.#tryAdd(account, wait.expectedBytes)) {
+          this.#checkProgress(account, wait);
+          continue;
+        }
+        wait.resolve();
+      } catch (error) {
+        wait.reject(error);
+      }
       this.#waits.delete(account);
     }
+  }
+
+  /** Throws OVERLOADED. An earlier query may wait for a build, which is no lack of memory. */
+  #checkProgress(account: Account, wait: Wait): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (!isOldest(account)) wait.sinceMs = nowMs;
+    if (nowMs - Math.max(wait.sinceMs, this.#progressMs) < WAIT_MS_MAX) return;
+    this.counters.refusals += 1;
+    this.#refusedMs = nowMs;
+    throw NO_MEMORY;
   }
 
   #schedulePoll(): void {
@@ -244,4 +269,14 @@ export class ResultMemory {
       this.#schedulePoll();
     });
   }
+}
+
+/** Whether no query with an earlier reply is running on the same connection. */
+function isOldest(account: Account): boolean {
+  const [oldest = account] = account.queries.running;
+  return haveSameReply(oldest, account);
+}
+
+function haveSameReply(one: Account, other: Account): boolean {
+  return one === other || (one.holder !== undefined && one.holder === other.holder);
 }

@@ -162,3 +162,69 @@ test('TIMEOUT ends the waits for the index, for documents and for memory', async
   deepEqual(await world.settle(patient), [1, 'doc:1']);
   equal(memory.bytes, 0);
 });
+
+test('transactions with several large results do not wait for each other', async (t) => {
+  const { cluster, world, clock, memory, nodeOf } = await beginWithLargeResults();
+  delayReads(t, nodeOf('n1'), () => sleep(clock, 1));
+  const commands = [['MULTI'], LARGE_QUERY, LARGE_QUERY, ['EXEC']];
+  const transactions = [1, 2, 3].map(() => cluster.connect('n1').sendTogether(commands));
+  for (const replies of await world.settle(Promise.all(transactions))) {
+    for (const reply of replies.at(-1) as readonly Value[]) checkLargeReply(reply);
+  }
+  deepEqual([memory.bytes, memory.counters.refusals], [0, 0]);
+});
+
+test('the results of a transaction together are no larger than a reply', async (t) => {
+  const { cluster, world, memory } = await beginWithLargeResults();
+  const limits = commandLimits();
+  adoptCommandLimits({ ...limits, replyBytesMax: BUDGET_BYTES });
+  t.after(() => adoptCommandLimits(limits));
+  const commands = [['MULTI'], ...Array(5).fill(LARGE_QUERY), SMALL_QUERY, ['EXEC']];
+  let results: readonly Value[] | undefined;
+  void cluster
+    .connect('n1')
+    .sendTogether(commands)
+    .then((replies) => {
+      results = replies.at(-1) as readonly Value[];
+    });
+  let peakBytes = 0;
+  await world.runUntil(() => {
+    peakBytes = Math.max(peakBytes, memory.bytes);
+    return results !== undefined;
+  });
+  checkLargeReply(results?.[0]);
+  match(JSON.stringify(results?.[4]), /more than 1048576 bytes/);
+  equal([results?.[5]].flat()[1], 'doc:1');
+  ok(peakBytes < 2 * BUDGET_BYTES, `${peakBytes} bytes`);
+  equal(memory.bytes, 0);
+});
+
+test('a query stops waiting for memory when its connection is closed', async () => {
+  const { cluster, world, memory, scenario } = await beginWithLargeResults();
+  const large = memory.reserve({});
+  large.add(BUDGET_BYTES);
+  ok(large.hasRoom);
+  void cluster.connect('n1').send(...LARGE_QUERY);
+  await world.runUntil(() => memory.counters.waits > 0);
+  await scenario.send('n1', 'CLIENT', 'KILL', 'TYPE', 'normal');
+  await world.runFor(1_000);
+  equal(memory.bytes, BUDGET_BYTES);
+  await world.runFor(40_000);
+  equal(memory.counters.refusals, 0);
+});
+
+test('connections that are closed at any moment leave neither memory nor the turn', async (t) => {
+  const { cluster, world, clock, memory, nodeOf, scenario } = await beginWithLargeResults();
+  delayReads(t, nodeOf('n1'), () => sleep(clock, 1));
+  const pipeline = [LARGE_QUERY, SMALL_QUERY, LARGE_QUERY];
+  const transaction = [['MULTI'], ['SET', 'other', 1], ...pipeline, ['EXEC']];
+  for (let delayMs = 1; delayMs < 600; delayMs *= 2) {
+    for (const each of [transaction, pipeline]) void cluster.connect('n1').sendTogether(each);
+    await world.runFor(delayMs);
+    await scenario.send('n1', 'CLIENT', 'KILL', 'TYPE', 'normal');
+    await world.runFor(1_000);
+    equal(memory.bytes, 0, `after ${delayMs} ms`);
+  }
+  checkLargeReply(await scenario.send('n1', ...LARGE_QUERY));
+  equal(memory.counters.refusals, 0);
+});

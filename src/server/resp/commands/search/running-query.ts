@@ -44,7 +44,7 @@ interface QueryCaller extends Pick<ClientCall, 'args' | 'server' | 'resultHolder
 }
 
 interface TimedRequest {
-  /** The value of TIMEOUT. As in Redis, 0 sets no limit. */
+  /** The value of TIMEOUT. The default applies to 0 as well. */
   readonly timeoutMs: number | undefined;
 }
 
@@ -62,14 +62,17 @@ export class RunningQuery implements MemoryMeter {
   readonly #result: ResultReservation;
   readonly #arrivalMs: number;
   readonly #timeout = Promise.withResolvers<never>();
-  #addedBytes = 0;
+  /** The size of the reply, which in a transaction includes the earlier results. */
+  #replyBytes: number;
   #timer: Timer | undefined;
   #endMs = Number.POSITIVE_INFINITY;
 
   private constructor(call: QueryCaller, search: SearchIndexes) {
     this.#call = call;
     this.#search = search;
-    this.#result = call.server.resultMemory.reserve(call.session);
+    const options = { holder: call.resultHolder, checkActive: this.checkActive };
+    this.#result = call.server.resultMemory.reserve(call.session, options);
+    this.#replyBytes = call.resultHolder?.resultBytes ?? 0;
     this.#arrivalMs = call.server.clock.monotonicMs();
   }
 
@@ -86,9 +89,10 @@ export class RunningQuery implements MemoryMeter {
     const result = query.#result;
     try {
       const reply = await Promise.race([work(query), query.#timeout.promise]);
-      result.finish();
-      if (call.resultHolder === undefined) result.release();
-      else call.resultHolder.holdResult(result);
+      if (call.resultHolder === undefined) {
+        result.finish();
+        result.release();
+      } else call.resultHolder.holdResult(result);
       return reply;
     } catch (error) {
       result.release();
@@ -145,9 +149,9 @@ export class RunningQuery implements MemoryMeter {
   /** Counts memory of the result, and refuses a result that is too large for a reply. */
   add(bytes: number): void {
     this.#result.add(bytes);
-    this.#addedBytes += bytes;
+    this.#replyBytes += bytes;
     const { replyBytesMax } = commandLimits();
-    if (bytes > 0 && this.#addedBytes > replyBytesMax) {
+    if (bytes > 0 && this.#replyBytes > replyBytesMax) {
       refuse(
         `ERR the results take more than ${replyBytesMax} bytes. ` +
           'Read them in pages with LIMIT, or choose fields with RETURN or LOAD.',
