@@ -64,9 +64,11 @@ export const CONDITION_CASES: readonly AlertCase[] = [
   caseOf('copies', 'KvorumTooFewHosts', warning),
   caseOf('client-limit', 'KvorumClientsRefused', warning),
   caseOf('index-full', 'KvorumIndexFull', critical),
+  caseOf('index-lag', 'KvorumIndexLags', warning),
   caseOf('maxmemory', 'KvorumMaxmemoryReached', critical),
   ...casesOf(
     [
+      'command-limit',
       'index-nearly-full',
       'result-limit',
       'script-limit',

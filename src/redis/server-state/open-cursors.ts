@@ -62,6 +62,11 @@ export class OpenCursors {
     return this.#entries.size;
   }
 
+  /** The used fraction of the tighter limit: their number or their memory. */
+  get usedShare(): number {
+    return Math.max(this.size / CURSORS_MAX, this.#dependencies.resultMemory.cursorShare);
+  }
+
   count(index: { readonly database: number; readonly name: string }): CursorCounts {
     let idle = 0;
     let ofIndex = 0;

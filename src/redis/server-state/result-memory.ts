@@ -11,13 +11,14 @@
 //   are on their way to their clients, which need no further memory to leave.
 //
 // A connection writes its replies in order. So only its oldest running query may get the turn. The
-// results of a transaction leave together, so the transaction keeps the turn until it has its reply.
+// results of a transaction leave together, so it keeps the turn until it has its reply.
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../base/host/host.ts';
 import type { SharedBudget } from '../../base/shared-budget.ts';
 import { commandLimits } from '../../parts/datatypes/command-memory.ts';
+import { RecentRefusal } from './recent-refusal.ts';
 
 /** The fractions of the budget for the queries without the turn, and for open cursors. */
 const COMMON_SHARE = 1 / 8;
@@ -33,7 +34,6 @@ const SMALL_RESULT_BYTES = 128 * 1024;
 const WAIT_MS_MAX = 30_000;
 /** The interval at which waiting queries check whether connections have sent their output. */
 const POLL_MS = 20;
-const RECENT_MS = 60_000;
 
 const NO_MEMORY = new KvorumError(
   'OVERLOADED',
@@ -100,6 +100,7 @@ interface Wait extends PromiseWithResolvers<void> {
 export class ResultMemory {
   /** Queries that have waited for memory, and queries that have been refused after their wait. */
   readonly counters = { waits: 0, refusals: 0 };
+  readonly refusal: RecentRefusal;
   readonly #budget: SharedBudget;
   readonly #clock: Clock;
   readonly #connections = new WeakMap<object, ConnectionQueries>();
@@ -111,12 +112,12 @@ export class ResultMemory {
   #cursorBytes = 0;
   /** When a query with the turn last completed its result. */
   #progressMs = Number.NEGATIVE_INFINITY;
-  #refusedMs = Number.NEGATIVE_INFINITY;
   #pollTimer: Timer | undefined;
 
   constructor(budget: SharedBudget, clock: Clock) {
     this.#budget = budget;
     this.#clock = clock;
+    this.refusal = new RecentRefusal(clock);
   }
 
   /** The bytes of all results whose replies are not written yet, and of open cursors. */
@@ -131,11 +132,6 @@ export class ResultMemory {
   /** The used fraction of the room for cursors. */
   get cursorShare(): number {
     return this.#cursorBytes / this.cursorBytesMax;
-  }
-
-  /** Whether a query has been refused within the last minute. */
-  get hasRefusedRecently(): boolean {
-    return this.#clock.monotonicMs() - this.#refusedMs < RECENT_MS;
   }
 
   /** Call it when a query starts, so that the queries of a connection are known in their order. */
@@ -257,7 +253,7 @@ export class ResultMemory {
     if (!isOldest(account)) wait.sinceMs = nowMs;
     if (nowMs - Math.max(wait.sinceMs, this.#progressMs) < WAIT_MS_MAX) return;
     this.counters.refusals += 1;
-    this.#refusedMs = nowMs;
+    this.refusal.record(NO_MEMORY);
     throw NO_MEMORY;
   }
 

@@ -24,6 +24,7 @@ import type { Session } from '../sessions/session.ts';
 import type { AdmissionQueue } from './admission-queue.ts';
 import type { DatabaseGate } from './database-gate.ts';
 import type { OpenCursors } from './open-cursors.ts';
+import type { RecentRefusal } from './recent-refusal.ts';
 import type { ResultMemory } from './result-memory.ts';
 
 /** How to handle commands on keys for which this node is not a primary; see run-command.ts. */
@@ -64,7 +65,11 @@ export interface RespServerInfo extends Environment {
   readonly databases: DatabaseGate;
   /** The budget for the queued commands and watched keys of all connections. */
   readonly transactionMemory: SharedBudget;
+  /** The budget for the unfinished and large commands of all connections. */
+  readonly commandMemory: SharedBudget;
   readonly resultMemory: ResultMemory;
+  /** The latest query that was refused because its index lags behind the writes. */
+  readonly indexLag: RecentRefusal;
   readonly cursors: OpenCursors;
   readonly oversizedMessages: OversizedMessages;
   readonly permissions: PermissionCodec;

@@ -26,6 +26,7 @@ import { AdmissionQueue } from '../../redis/server-state/admission-queue.ts';
 import { hasForbiddenSubscription } from '../../redis/server-state/client-rights.ts';
 import { DatabaseGate } from '../../redis/server-state/database-gate.ts';
 import { OpenCursors } from '../../redis/server-state/open-cursors.ts';
+import { RecentRefusal } from '../../redis/server-state/recent-refusal.ts';
 import { ResultMemory } from '../../redis/server-state/result-memory.ts';
 import {
   findChannels,
@@ -179,7 +180,9 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly lastDocument: LastDocument;
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
+  readonly commandMemory: SharedBudget;
   readonly resultMemory: ResultMemory;
+  readonly indexLag: RecentRefusal;
   readonly cursors = new OpenCursors(this);
   readonly oversizedMessages: OversizedMessages;
   readonly scripts: Scripts;
@@ -227,8 +230,12 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.redirect = this.redisMode === 'standalone' ? 'forward' : (options.redirect ?? 'auto');
     this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
+    this.commandMemory = new SharedBudget(
+      Math.min(this.limits.receivedBytesMax, heapBytesMax() / 2),
+    );
     const replyMemory = new SharedBudget(this.limits.repliesBytesMax);
     this.resultMemory = new ResultMemory(replyMemory, options.clock);
+    this.indexLag = new RecentRefusal(options.clock);
     this.admissionQueue = new AdmissionQueue(options.store, options.clock);
     this.#budget = options.budget ?? new ConnectionBudget();
     this.spools = new SpoolSpace(this.limits, this.#budget);
@@ -280,7 +287,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       drops: this.drops,
       spools: this.spools,
       admissionQueue: this.admissionQueue,
-      commandMemory: new SharedBudget(Math.min(this.limits.receivedBytesMax, heapBytesMax() / 2)),
+      commandMemory: this.commandMemory,
       replyMemory,
       pipelineMemory: new SharedBudget(this.limits.pipelinedBytesMax),
       names: new CommandNameCache(),

@@ -20,7 +20,13 @@ export interface ProcessFacts {
 
 type ServerLimits = Pick<
   RespServerInfo,
-  'channels' | 'resultMemory' | 'scripts' | 'transactionMemory'
+  | 'channels'
+  | 'commandMemory'
+  | 'cursors'
+  | 'indexLag'
+  | 'resultMemory'
+  | 'scripts'
+  | 'transactionMemory'
 >;
 
 export function findProcessConditions(name: string, facts: ProcessFacts): OwnCondition[] {
@@ -35,13 +41,19 @@ export function findProcessConditions(name: string, facts: ProcessFacts): OwnCon
 
 /** Finds the limits that all clients of the node share, and that are reached or nearly reached. */
 export function findServerConditions(name: string, server: ServerLimits): OwnCondition[] {
-  const { channels, resultMemory, scripts, transactionMemory } = server;
+  const { channels, commandMemory, cursors, indexLag, resultMemory, scripts, transactionMemory } =
+    server;
   const shares: readonly (readonly [ReportedKind, number])[] = [
     ['script-limit', scripts.known.loadedShare],
     ['subscription-limit', channels.usedShare],
     ['transaction-limit', transactionMemory.bytes / transactionMemory.bytesMax],
-    ['result-limit', resultMemory.hasRefusedRecently ? 1 : resultMemory.cursorShare],
+    ['result-limit', resultMemory.refusal.error === undefined ? cursors.usedShare : 1],
+    ['command-limit', commandMemory.bytes / commandMemory.bytesMax],
   ];
   const near = shares.filter(([, share]) => share >= NEAR_LIMIT_SHARE);
-  return near.map(([kind]) => describeReported(kind, name));
+  const conditions = near.map(([kind]) => describeReported(kind, name));
+  const lag = indexLag.error;
+  if (lag === undefined) return conditions;
+  const condition = describeReported('index-lag', name);
+  return [...conditions, { ...condition, problem: `${condition.problem} (${lag.message})` }];
 }

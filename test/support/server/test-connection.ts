@@ -21,6 +21,7 @@ import { runnerOf } from '../../../src/redis/routing/script-server-commands.ts';
 import { AdmissionQueue } from '../../../src/redis/server-state/admission-queue.ts';
 import { DatabaseGate } from '../../../src/redis/server-state/database-gate.ts';
 import { OpenCursors } from '../../../src/redis/server-state/open-cursors.ts';
+import { RecentRefusal } from '../../../src/redis/server-state/recent-refusal.ts';
 import { ResultMemory } from '../../../src/redis/server-state/result-memory.ts';
 import type { RespServerInfo } from '../../../src/redis/server-state/server-state.ts';
 import { Machine } from '../../../src/redis/services/machine/machine.ts';
@@ -102,7 +103,9 @@ export function testServer(
     permissions: new PermissionCodec(CATALOG),
     oversizedMessages: new OversizedMessages(store.servers),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
+    commandMemory: new SharedBudget(Number.POSITIVE_INFINITY),
     resultMemory,
+    indexLag: new RecentRefusal(host.clock),
     cursors: new OpenCursors({ ...host, resultMemory }),
     ownSlots: new OwnSlots(store),
     sentinel: new Sentinel({ store, clock: host.clock, channels, isReady: () => true }),

@@ -148,6 +148,13 @@ groups:
           summary: A search index does not fit into {{ $labels.name }}, so its queries fail there.
           remedy: Raise --memory, index fewer keys or fields, or drop an index. kvorum status names it.
           docs: docs/guides/search.md#running-it
+      - alert: KvorumIndexLags
+        expr: max by (job, name) (kvorum_condition{kind="index-lag"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} refuses queries, because writes outrun a search index."
+          remedy: Write to the indexed keys more slowly, index fewer fields, or give the node more CPU.
+          docs: docs/guides/search.md#running-it
       - alert: KvorumMaxmemoryReached
         expr: max by (job, name) (kvorum_condition{kind="maxmemory"})
         labels: { severity: critical }
@@ -158,7 +165,7 @@ groups:
       - alert: KvorumLimitNear
         expr: >-
           max by (job, name, kind)
-          (kvorum_condition{kind=~"index-nearly-full|result-limit|script-limit|subscription-limit|transaction-limit"})
+          (kvorum_condition{kind=~"command-limit|index-nearly-full|result-limit|script-limit|subscription-limit|transaction-limit"})
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.name }} has the condition {{ $labels.kind }}."

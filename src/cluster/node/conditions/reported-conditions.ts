@@ -103,8 +103,16 @@ const TEXTS = {
     advice: 'find the clients that stay in MULTI or WATCH with CLIENT LIST, and close them',
   }),
   'result-limit': (name) => ({
-    problem: `${name} is short of memory for the results of queries and for their cursors`,
+    problem: `${name} is near a limit for the results of queries or for their cursors`,
     advice: 'delete unused cursors, close clients that do not read, or ask for smaller pages',
+  }),
+  'index-lag': (name) => ({
+    problem: `${name} has refused queries within the last minute, because writes outran an index`,
+    advice: 'write to the indexed keys more slowly, index fewer fields, or give the node more CPU',
+  }),
+  'command-limit': (name) => ({
+    problem: `incoming commands nearly fill their memory on ${name}, so large commands may fail`,
+    advice: 'send smaller commands or fewer at once, and close clients that send very slowly',
   }),
 } as const satisfies Partial<Record<ConditionKind, (name: string) => ConditionText>>;
 

@@ -3,6 +3,7 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { findDefinitionLimits } from '../../../../../src/cluster/node/assembly/definition-limits.ts';
+import { CURSORS_MAX } from '../../../../../src/redis/server-state/open-cursors.ts';
 import type { RespServer } from '../../../../../src/server/resp/resp-server.ts';
 import { findServerConditions } from '../../../../../src/tools/daemon/process-conditions.ts';
 import type { RedisCluster } from '../../../../cluster/redis-cluster.ts';
@@ -92,13 +93,53 @@ test('a node lists the limits that its clients share, while they are nearly reac
   deepEqual(listKinds(), ['script-limit']);
   await scenario.send('n1', 'SCRIPT', 'FLUSH');
 
-  const { resultMemory, transactionMemory } = info;
+  const { commandMemory, resultMemory, transactionMemory } = info;
+  commandMemory.take(commandMemory.bytesMax);
+  deepEqual(listKinds(), ['command-limit']);
+  commandMemory.take(-commandMemory.bytesMax);
   transactionMemory.take(transactionMemory.bytesMax);
   resultMemory.takeForCursor(resultMemory.cursorBytesMax);
   deepEqual(listKinds(), ['transaction-limit', 'result-limit']);
   transactionMemory.take(-transactionMemory.bytesMax);
   resultMemory.takeForCursor(-resultMemory.cursorBytesMax);
   deepEqual(listKinds(), []);
+});
+
+test('a node lists cursors that are near their number, until they expire', async () => {
+  const { cluster, scenario, world } = await beginSearch(1);
+  const { info } = cluster.server('n1') as RespServer;
+  const listKinds = () => findServerConditions('n1', info).map(({ kind }) => kind);
+  const open = 'FT.AGGREGATE docs * WITHCURSOR COUNT 1 MAXIDLE 60000'.split(' ');
+  await scenario.sendAll('n1', Array(CURSORS_MAX).fill(open));
+  match(await scenario.errorOf('n1', ...open), /open cursors, which is its limit/);
+  deepEqual(listKinds(), ['result-limit']);
+  await world.runFor(61_000);
+  deepEqual(listKinds(), []);
+});
+
+test('a node names the index whose lag has refused a query, for a minute', async (t) => {
+  const { cluster, find, nodeOf, scenario, world } = await beginSearch(1);
+  const { info } = cluster.server('n1') as RespServer;
+  await find('n1');
+  const { feed } = nodeOf('n1');
+  const step = feed.step.bind(feed);
+  const { promise: released, resolve: release } = Promise.withResolvers<void>();
+  t.mock.method(feed, 'step', async function* (...args: Parameters<typeof step>) {
+    await released;
+    return yield* step(...args);
+  });
+  const reply = cluster.connect('n1').send(...queryOf('*'));
+  for (let count = 0; count < 50; count++) {
+    await scenario.send('n1', 'HSET', 'doc:1', 'size', count);
+    await world.runFor(100);
+  }
+  match(JSON.stringify(await world.settle(reply)), /OVERLOADED/);
+  const [condition, ...others] = findServerConditions('n1', info);
+  deepEqual([condition?.kind, others], ['index-lag', []]);
+  match(condition?.problem ?? '', /the index docs on node n1/);
+  release();
+  await world.runFor(60_000);
+  deepEqual(findServerConditions('n1', info), []);
 });
 
 test('definitions and consumers near their limits are a note', async () => {

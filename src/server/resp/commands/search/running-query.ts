@@ -2,7 +2,7 @@
 // this class, which ends them at the query's timeout or when its client has gone, and pauses them
 // while the node has no memory for the result (result-memory.ts).
 
-import { KvorumError } from '../../../../base/errors.ts';
+import { hasCode, KvorumError } from '../../../../base/errors.ts';
 import type { Timer } from '../../../../base/host/host.ts';
 import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
 import type {
@@ -122,7 +122,12 @@ export class RunningQuery implements MemoryMeter {
       const waitedMs = server.clock.monotonicMs() - this.#arrivalMs;
       if (!isParsed && waitedMs > guessTimeoutMs(args)) throw TIMED_OUT;
     };
-    const opened = await this.#search.open(name, parse, { checkActive, listFields });
+    const opened = await this.#search
+      .open(name, parse, { checkActive, listFields })
+      .catch((error) => {
+        if (hasCode(error, 'OVERLOADED')) server.indexLag.record(error);
+        throw error;
+      });
     if (opened === undefined) throw new SearchError(`${name.name}: no such index`);
     this.limitTime(opened.prepared.timeoutMs);
     this.checkActive();
