@@ -415,7 +415,8 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
     session,
     `flush of ${all.length === 1 ? `keyspace ${session.database}` : 'all keyspaces'}`,
   );
-  await store.search?.definitions.dropAllIn(all.map((each) => databaseAt(store.keyspaces, each)));
+  const databases = all.map((each) => databaseAt(store.keyspaces, each));
+  await store.search?.definitions.dropAllIn(databases);
   const counts = { deleted: 0, unknown: 0 };
   const { issuer } = session;
   const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace, issuer)));
@@ -439,6 +440,8 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
       from = page.next;
     }
   }
+  // A node that has been away learns of new indexes only from the replicas that it has flushed.
+  await store.search?.definitions.dropAllIn(databases);
   return OK;
 }
 

@@ -111,3 +111,46 @@ test('a change of an alias needs the rights on each index that it affects', asyn
   const notes = [CREATE_NOTES.split(' ').slice(1), ['diary']];
   deepEqual(await sendAsWriter('KV.INDEXES'), [null, notes]);
 });
+
+test('an alias stays with its database in SWAPDB, and ends with a flush', async () => {
+  const { scenario, send, errorOf, findInShop } = await beginWithAlias();
+  await findInShop('n2');
+  await scenario.sendAll('n1', [
+    ['SELECT', 1],
+    ['HSET', 'doc:9', 'color', 'red'],
+  ]);
+  equal(await send('SWAPDB 0 1'), 'OK');
+  deepEqual(await findInShop('n2'), ['doc:9']);
+  equal(await send('FLUSHDB', 'n3'), 'OK');
+  equal(await send('FT.CREATE docs SCHEMA color TAG'), 'OK');
+  equal(await errorOf('FT.SEARCH shop *'), 'shop: no such index');
+});
+
+test('every query finds one of the two indexes while their alias moves', async () => {
+  const { cluster, world, send } = await beginWithAlias();
+  let isMoving = true;
+  const counts = new Set<number>();
+  const queries = cluster.names.map(async (name) => {
+    const client = cluster.connect(name);
+    while (isMoving) counts.add(keysOf(await client.send(...queryOf('*', 'shop'))).length);
+  });
+  for (let round = 0; round < 10; round++) {
+    const index = round % 2 === 0 ? 'notes' : 'docs';
+    equal(await send(`FT.ALIASUPDATE shop ${index}`, cluster.names[round % 3]), 'OK');
+    await world.runFor(20);
+  }
+  isMoving = false;
+  await world.settle(Promise.all(queries));
+  deepEqual([...counts].sort(), [1, 2]);
+});
+
+test('a flush drops an index whose creation its node has missed', async () => {
+  const { scenario, world, nodeOf } = await beginSearch();
+  equal(await scenario.send('n3', 'FT.DROPINDEX', 'docs'), 'OK');
+  world.network.isolate('n3');
+  equal(await scenario.send('n1', ...CREATE_NOTES.split(' ')), 'OK');
+  world.network.rejoin('n3');
+  deepEqual(nodeOf('n3').search.definitions.known, []);
+  while ((await scenario.send('n3', 'FLUSHDB')) !== 'OK') await world.runFor(1);
+  deepEqual(await scenario.send('n2', 'FT._LIST'), []);
+});
