@@ -22,7 +22,8 @@ const PADDINGS = ['', '.'.repeat(3_000)];
 const FORMS = {
   count: ['LIMIT', 0, 0],
   keys: ['NOCONTENT', 'LIMIT', 0, KEYS.length],
-  versions: ['RETURN', 1, 'version', 'LIMIT', 0, KEYS.length],
+  // A field outside the index makes the query read the documents.
+  versions: ['RETURN', 2, 'version', 'absent', 'LIMIT', 0, KEYS.length],
 };
 /** The keys of a transaction may belong to different replica groups. */
 const TRANSACTION = { chance: 0.4, keyCount: 3 };

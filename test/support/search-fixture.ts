@@ -71,8 +71,8 @@ export class SearchFixture {
   /** Hands the stored documents to a page, until it is complete. */
   fill(page: ResultPage): ResultPage {
     for (let keys = page.wantedKeys(3); keys.length > 0; keys = page.wantedKeys(3)) {
-      if (!page.needsDocuments) finish(page.acceptAsIndexed(keys));
-      else for (const key of keys) finish(page.accept(key, this.stored.get(key)));
+      const unread = finish(page.acceptAsIndexed(keys));
+      for (const key of unread) finish(page.accept(key, this.stored.get(key)));
     }
     return page;
   }

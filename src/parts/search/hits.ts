@@ -6,6 +6,8 @@ import type { Value } from './analysis.ts';
 import type { Document, DocumentStore } from './document-store.ts';
 import { measureProbe } from './matchers.ts';
 import type { NearestNeighbors } from './query.ts';
+import { type KnownValues, listShownFields, readIndexedValues } from './result-values.ts';
+import type { Field } from './schema-field.ts';
 import type { SearchRequest, SortOrder } from './search-request.ts';
 import { Matches, type Visibility } from './selection/matches.ts';
 import { measureNearest } from './selection/nearest.ts';
@@ -16,24 +18,24 @@ import { COSTS } from './work-meter.ts';
 export type { Visibility };
 
 /** The object of a hit or of a ranked document, with its numbers and its place in an array. */
-export const HIT_BYTES = 100;
+const HIT_BYTES = 100;
+/** A value that a hit shares with the index. */
+const FIELD_VALUE_BYTES = 16;
 /** Each spare hit of KNN must be measured, so it has only this many more spares than results. */
 const SPARE_NEIGHBORS = 64;
 const NO_DISTANCES: readonly number[] = [];
 
-export interface Hit {
+export interface Hit extends KnownValues {
   readonly key: string;
   readonly digest: number;
   /** It is 0 if the request neither shows scores nor is ordered by them. */
   readonly score: number;
   readonly explanation?: Explanation | undefined;
-  /** One distance for each probe of the request. */
-  readonly distances: readonly (number | undefined)[];
   readonly sortValue: Value | undefined;
 }
 
 export interface HitOptions extends Visibility {
-  /** Gets HIT_BYTES for each hit that is kept, and their negation for each that is dropped. */
+  /** Gets measureHit() for each hit that is kept, and its negation for each that is dropped. */
   readonly memory?: { add(bytes: number): void } | undefined;
 }
 
@@ -67,6 +69,11 @@ interface Direction {
 
 const NEAREST_FIRST: Direction = { valueSign: 1, keySign: 1 };
 const HIGHEST_FIRST: Direction = { valueSign: -1, keySign: 1 };
+
+/** Returns the memory of each hit of a request. */
+export function measureHit(request: SearchRequest): number {
+  return HIT_BYTES + FIELD_VALUE_BYTES * (listShownFields(request)?.length ?? 0);
+}
 
 /** Collects each match in no particular order, or else the nearest neighbors by their distance. */
 export function findHits(
@@ -110,11 +117,13 @@ class HitFinder {
   readonly #matches: Matches;
   readonly #request: SearchRequest;
   readonly #memory: HitOptions['memory'];
+  readonly #shownFields: readonly Field[] | undefined;
 
   constructor(matches: Matches, request: SearchRequest, { memory }: HitOptions) {
     this.#matches = matches;
     this.#request = request;
     this.#memory = memory;
+    this.#shownFields = listShownFields(request);
   }
 
   *findBest(spareCount: number): Steps<BestHits> {
@@ -142,7 +151,7 @@ class HitFinder {
     // The offset of KNN applies after SORTBY has ordered the neighbors.
     if (offset > 0) yield* partition(hits, offset, chooseOrder(this.#request));
     const skipped = hits.splice(0, offset);
-    this.#memory?.add(-HIT_BYTES * skipped.length);
+    this.#memory?.add(-measureHit(this.#request) * skipped.length);
     return { total: Math.min(total, count), hits, spares };
   }
 
@@ -161,9 +170,10 @@ class HitFinder {
 
   /** `nearestDistance` is the distance from the probe of KNN, if that has been measured. */
   createHit(document: Document, score: number, nearestDistance?: number): Hit {
-    const { probes, sortOrder } = this.#request;
+    const { dialect, probes, sortOrder } = this.#request;
     const { meter, store } = this.#matches;
-    meter.charge(4 * COSTS.visit);
+    const fields = this.#shownFields;
+    meter.charge((4 + (fields?.length ?? 0)) * COSTS.visit);
     const distances =
       probes.length === 0
         ? NO_DISTANCES
@@ -176,7 +186,8 @@ class HitFinder {
       column?.kind === 'distance'
         ? distances[column.probe]
         : column && store.getSortValue(document, column.field.ordinal);
-    return { key: document.key, digest: document.digest, score, distances, sortValue };
+    const fieldValues = fields && readIndexedValues(store, document, { fields, dialect });
+    return { key: document.key, digest: document.digest, score, distances, sortValue, fieldValues };
   }
 
   /** Returns the matches from the offset on, up to the rank `end`. */
@@ -211,7 +222,8 @@ class HitFinder {
   }
 
   #createRanking(capacity: number, direction: Direction): Ranking<Ranked> {
-    const onResize = (change: number) => this.#memory?.add(change * HIT_BYTES);
+    const hitBytes = measureHit(this.#request);
+    const onResize = (change: number) => this.#memory?.add(change * hitBytes);
     return new Ranking({ capacity, order: orderRanked(this.#matches, direction), onResize });
   }
 

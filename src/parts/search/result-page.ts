@@ -1,7 +1,7 @@
-// The results of one FT.SEARCH. The index knows only their keys, scores and distances. If they show
-// more, the caller reads the documents and hands them in. A document may have changed since it was
-// indexed. It is then tested again, in an index of its own, and the next hit takes its place if it
-// fails.
+// The results of one FT.SEARCH. The index knows their keys, scores, distances, numbers and short
+// texts. If they show more, the caller reads the documents and hands them in. A document may have
+// changed since it was indexed. It is then tested again, in an index of its own, and the next hit
+// takes its place if it fails.
 
 import { assert } from '../../base/assert.ts';
 import { BinaryHeap } from '../../base/lists/binary-heap.ts';
@@ -13,11 +13,11 @@ import {
   chooseOrder,
   findBestHits,
   findHits,
-  HIT_BYTES,
   type Hit,
+  measureHit,
   type Visibility,
 } from './hits.ts';
-import { listDistances, listValues, type NamedValue } from './result-values.ts';
+import { listIndexedValues, listValues, type NamedValue } from './result-values.ts';
 import type { SearchRequest } from './search-request.ts';
 import { computeDigest, type Source, SourceReader } from './source.ts';
 
@@ -82,13 +82,6 @@ export class ResultPage {
     return this.#total;
   }
 
-  /** Whether the results show a part of their documents. Otherwise, see acceptAsIndexed(). */
-  get needsDocuments(): boolean {
-    const { columns, content } = this.request;
-    if (content !== 'columns') return content === 'document';
-    return columns.some(({ kind }) => kind !== 'distance');
-  }
-
   /** Returns the results in their order, once the page is complete. */
   listRows(): readonly Row[] {
     assert(this.#awaited.size === 0, 'a page is complete before it is read');
@@ -98,10 +91,11 @@ export class ResultPage {
   /** Returns the next keys whose documents the page needs, or none if it is complete. */
   wantedKeys(countMax: number): string[] {
     const keys: string[] = [];
+    const hitBytes = measureHit(this.request);
     while (keys.length < countMax && this.#rows.length + this.#awaited.size < this.request.limit) {
       const hit = this.#hits.takeFirst();
       if (hit === undefined) break;
-      this.#memory?.add(-HIT_BYTES);
+      this.#memory?.add(-hitBytes);
       this.#awaited.set(hit.key, hit);
       keys.push(hit.key);
     }
@@ -123,17 +117,25 @@ export class ResultPage {
   }
 
   /**
-   * Takes wanted keys without their documents. The index has every write that preceded the query,
-   * so each key has matched at some moment since the query has arrived.
+   * Takes the wanted keys for which the index holds all that the result shows, and returns the
+   * other keys. The index has every write that preceded the query, so each key has matched with
+   * these values at some moment since the query has arrived.
    */
-  *acceptAsIndexed(keys: readonly string[]): Steps<void> {
+  *acceptAsIndexed(keys: readonly string[]): Steps<string[]> {
+    const unread: string[] = [];
     for (const key of keys) {
       const hit = this.#awaited.get(key);
-      assert(hit !== undefined && !this.needsDocuments, 'the index has all that the result shows');
-      this.#addRow({ ...hit, values: listDistances(this.request, hit) });
-      this.#awaited.delete(key);
+      assert(hit !== undefined, 'a page accepts only the keys that it wants');
+      const values = listIndexedValues(this.request, hit);
+      if (values === undefined) unread.push(key);
+      else {
+        this.#addRow({ ...hit, values });
+        this.#awaited.delete(key);
+        if (values.length > 0) yield;
+      }
     }
-    yield;
+    if (unread.length < keys.length) yield;
+    return unread;
   }
 
   *#readValues(hit: Hit, reader: SourceReader): Steps<NamedValue[]> {

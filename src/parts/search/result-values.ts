@@ -5,10 +5,13 @@ import { asBuffer } from '../../base/bytes.ts';
 import { printInSteps } from '../datatypes/json/printer.ts';
 import { type Json, JsonError } from '../datatypes/json/value.ts';
 import type { Steps } from '../datatypes/steps.ts';
-import type { Hit } from './hits.ts';
+import { UNSORTABLE_BYTES_MAX, type Value } from './analysis.ts';
+import type { Document, DocumentStore } from './document-store.ts';
 import { parseNumber, refuse } from './option-reader.ts';
+import type { Field } from './schema-field.ts';
 import type { Column, SearchRequest } from './search-request.ts';
 import type { SourceReader } from './source.ts';
+import { TERM_BYTES_MAX } from './words.ts';
 
 /** From this dialect on, a JSON value is the array of all matches of its path. */
 export const MULTI_VALUE_DIALECT = 3;
@@ -16,6 +19,16 @@ const DISTANCE_DIGITS = 12;
 
 /** A name as a byte string, and its value. */
 export type NamedValue = readonly [string, Buffer];
+
+/** What the index knows of a result. */
+export interface KnownValues {
+  /** One distance for each probe of the request. */
+  readonly distances: readonly (number | undefined)[];
+  /** The value of each field among the columns. Undefined if the document must be read. */
+  readonly fieldValues: readonly (Value | undefined)[] | undefined;
+}
+
+const NO_VALUES: readonly Value[] = [];
 
 interface DocumentAccess {
   readonly reader: SourceReader;
@@ -30,7 +43,7 @@ export function formatNumber(value: number): string {
 /** `checkBytes` gets the size of the values while they grow, and throws if that is too large. */
 export function* listValues(
   { columns, content, dialect }: SearchRequest,
-  hit: Hit,
+  hit: KnownValues,
   { reader, checkBytes }: DocumentAccess,
 ): Steps<NamedValue[]> {
   if (content === 'none') return [];
@@ -58,13 +71,68 @@ export function* listValues(
   return [...values];
 }
 
-/** Returns the values of a result that shows no part of its document. */
-export function listDistances({ columns, content }: SearchRequest, hit: Hit): NamedValue[] {
-  if (content === 'none') return [];
-  return columns.flatMap((column): NamedValue[] => {
-    const value = column.kind === 'distance' && formatDistance(hit.distances[column.probe]);
-    return value ? [[column.name, value]] : [];
-  });
+/** Returns the fields that the results show, or undefined if they show what no index holds. */
+export function listShownFields({ columns, content }: SearchRequest): Field[] | undefined {
+  if (content !== 'columns') return content === 'none' ? [] : undefined;
+  const fields: Field[] = [];
+  for (const column of columns) {
+    if (column.kind === 'distance') continue;
+    if (column.kind === 'unindexed' || column.field.kind === 'VECTOR') return undefined;
+    fields.push(column.field);
+  }
+  return fields;
+}
+
+/** Returns the values of some fields, or undefined unless the index holds all of them exactly. */
+export function readIndexedValues(
+  store: DocumentStore,
+  document: Document,
+  { fields, dialect }: { readonly fields: readonly Field[]; readonly dialect: number },
+): KnownValues['fieldValues'] {
+  if (fields.length === 0) return NO_VALUES;
+  const isJson = store.definition.keyType === 'json';
+  const values: (Value | undefined)[] = [];
+  for (const field of fields) {
+    const value = store.getSortValue(document, field.ordinal);
+    if (document.inexactFields.includes(field.ordinal)) return undefined;
+    if (isJson && value !== undefined && dialect >= MULTI_VALUE_DIALECT) return undefined;
+    // The index rounds a larger integer, which a JSON document keeps.
+    const isRounded = typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+    if (typeof value === 'string' ? !isWholeText(field, value) : isJson && isRounded) {
+      return undefined;
+    }
+    values.push(value);
+  }
+  return values;
+}
+
+/** Whether the text by which a field is sorted is neither cut nor normalized. */
+export function isWholeText({ flags }: Field, sortValue: string): boolean {
+  if (!flags.has('SORTABLE')) return sortValue.length < UNSORTABLE_BYTES_MAX;
+  return flags.has('UNF') && sortValue.length < TERM_BYTES_MAX;
+}
+
+/** Like listValues(), without the document. Returns undefined if the document must be read. */
+export function listIndexedValues(
+  { columns, content }: SearchRequest,
+  { distances, fieldValues }: KnownValues,
+): NamedValue[] | undefined {
+  if (fieldValues === undefined) return undefined;
+  const values = new Map<string, Buffer>();
+  const remaining = fieldValues.values();
+  for (const column of content === 'none' ? [] : columns) {
+    const value =
+      column.kind === 'distance'
+        ? formatDistance(distances[column.probe])
+        : formatIndexedValue(remaining.next().value);
+    if (value !== undefined) values.set(column.name, value);
+  }
+  return [...values];
+}
+
+function formatIndexedValue(value: Value | undefined): Buffer | undefined {
+  if (value === undefined) return undefined;
+  return Buffer.from(typeof value === 'number' ? formatNumber(value) : value, 'latin1');
 }
 
 function formatDistance(distance: number | undefined): Buffer | undefined {

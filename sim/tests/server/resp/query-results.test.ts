@@ -43,7 +43,7 @@ function checkLargeReply(reply: Value | undefined): void {
   equal(new Set(reply.filter((item) => typeof item === 'string')).size, DOCUMENTS);
 }
 
-test('a query reads no document if it returns only keys, scores or distances', async (t) => {
+test('a query reads no document if the index holds all that it returns', async (t) => {
   const { scenario, nodeOf } = await beginSearch();
   const vector = Buffer.from(Float32Array.of(3).buffer);
   const schema = 'SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2'.split(' ');
@@ -67,8 +67,9 @@ test('a query reads no document if it returns only keys, scores or distances', a
     'far',
   );
   deepEqual(distances, [1, 'point', ['far', '9']]);
+  deepEqual(await ask('RETURN 2 size color'), [1, 'doc:1', ['size', '1', 'color', 'red']]);
   equal(reads.callCount(), 0);
-  deepEqual(await ask('RETURN 1 size'), [1, 'doc:1', ['size', '1']]);
+  deepEqual(await ask('RETURN 2 size unindexed'), [1, 'doc:1', ['size', '1']]);
   equal(reads.callCount(), 1);
 });
 

@@ -8,13 +8,12 @@ import { asBuffer } from '../../../base/bytes.ts';
 import { printInSteps } from '../../datatypes/json/printer.ts';
 import { isContainer, type Json, JsonError } from '../../datatypes/json/value.ts';
 import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
-import { UNSORTABLE_BYTES_MAX } from '../analysis.ts';
 import type { IndexDefinition } from '../definition.ts';
 import type { Document, DocumentStore } from '../document-store.ts';
 import type { Hit } from '../hits.ts';
 import { parseNumber, refuse } from '../option-reader.ts';
 import type { MemoryMeter } from '../result-page.ts';
-import { MULTI_VALUE_DIALECT } from '../result-values.ts';
+import { isWholeText, MULTI_VALUE_DIALECT } from '../result-values.ts';
 import type { Field, Location } from '../schema-field.ts';
 import type { SourceReader } from '../source.ts';
 import { foldCase, TERM_BYTES_MAX } from '../words.ts';
@@ -81,10 +80,8 @@ export class RowLoader {
     if (kind === 'field' && document.inexactFields.includes(ordinal)) return false;
     if (value === undefined) return true;
     if (kind === 'field' && this.#isMultiValue) return false;
-    if (typeof value !== 'string') return true;
-    if (!flags.has('SORTABLE')) return value.length < UNSORTABLE_BYTES_MAX;
-    if (flags.has('UNF')) return value.length < TERM_BYTES_MAX;
-    return kind === 'sort-value' && value.length < NORMALIZED_BYTES_MAX;
+    if (typeof value !== 'string' || isWholeText(field, value)) return true;
+    return kind === 'sort-value' && flags.has('SORTABLE') && value.length < NORMALIZED_BYTES_MAX;
   }
 
   /** Replaces the distances, after the document has changed. */

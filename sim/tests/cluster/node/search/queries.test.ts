@@ -150,7 +150,8 @@ test('a document that changes after the pass is tested again when it is read', a
       yield* readKeys(...args);
     },
   );
-  const reply = await scenario.send('n2', 'FT.SEARCH', 'docs', '@color:{red}', 'RETURN', 1, 'size');
+  const query = 'FT.SEARCH docs @color:{red} RETURN 2 size unindexed';
+  const reply = await scenario.send('n2', ...query.split(' '));
   deepEqual(reply, [1, 'doc:2', ['size', '2']]);
   equal(mock.callCount(), 1);
 });

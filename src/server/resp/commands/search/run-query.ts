@@ -1,5 +1,5 @@
 // Runs FT.SEARCH: evaluates the query on this node's copy of the index, and then reads the
-// documents of the requested page, if the results show any part of them.
+// documents of the requested page, if the results show more than the index holds.
 
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import { listRequestFields } from '../../../../cluster/node/search/used-fields.ts';
@@ -30,8 +30,7 @@ async function findResults(call: ClientCall, query: RunningQuery): Promise<Reply
     const keys = page.wantedKeys(FETCHED_KEYS_MAX);
     recheckQuery(call, index.definition, { isFiltered: mayRead !== undefined, keys });
     if (keys.length === 0) return query.run(searchReply(page, call.session));
-    if (page.needsDocuments) {
-      await query.readDocuments(opened, keys, (key, source) => page.accept(key, source));
-    } else await query.run(page.acceptAsIndexed(keys));
+    const unread = await query.run(page.acceptAsIndexed(keys));
+    await query.readDocuments(opened, unread, (key, source) => page.accept(key, source));
   }
 }
