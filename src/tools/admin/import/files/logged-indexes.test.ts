@@ -39,6 +39,15 @@ test('the log yields the last definition of each index', () => {
   ]);
 });
 
+test('the commands that each shard of a cluster repeats count once', () => {
+  const alter = '_FT._ALTERIFNX docs SCHEMA ADD weight NUMERIC';
+  const alias = '_FT._ALIASADDIFNX shop docs';
+  const expected = ['docs SCHEMA title TEXT SCHEMA ADD weight NUMERIC (shop)'];
+  deepEqual(replay(CREATE, CREATE, alter, alter, alias, alias), expected);
+  deepEqual(replay(CREATE, alter, alias, CREATE), expected);
+  deepEqual(replay(CREATE, 'FT._CREATEIFNX docs SCHEMA color TAG'), ['docs SCHEMA color TAG ()']);
+});
+
 test('the removal of a definition leaves nothing to copy', () => {
   const drops = ['FT._DROPINDEXIFX docs _FORCEKEEPDOCS', 'FT.DROP docs KEEPDOCS'];
   for (const line of [...drops, 'FLUSHDB', 'FLUSHALL']) deepEqual(replay(CREATE, line), [], line);

@@ -1,7 +1,18 @@
 // Applies the commands of an append-only file or a replication stream to the indexes of a source.
+// Each shard of a cluster sends the same commands, so a repeated command changes nothing.
 
-import { addFields } from '../../../../parts/search/definition.ts';
-import { defineIndex, isMovable, type PlacedIndex } from '../../entries/moved-index.ts';
+import {
+  addFields,
+  parseRecordedDefinition,
+  splitDefinition,
+} from '../../../../parts/search/definition.ts';
+import {
+  countAddedFields,
+  defineIndex,
+  isMovable,
+  type MovedIndex,
+  type PlacedIndex,
+} from '../../entries/moved-index.ts';
 import type { SourceIndexes } from '../../entries/source-indexes.ts';
 import type { LoggedCommand } from './logged-command.ts';
 
@@ -41,10 +52,14 @@ export function changeIndexes(indexes: SourceIndexes, logged: DatabaseCommand): 
 
 function createIndex(indexes: SourceIndexes, { command, database }: DatabaseCommand): void {
   const words = omitSkipping(readWords(command, 1));
-  indexes.put(
-    database,
-    defineIndex(readWord(command, 1), () => ({ words, aliases: [] })),
-  );
+  const index = defineIndex(readWord(command, 1), () => ({ words, aliases: [] }));
+  const known = indexes.find(database, index.name);
+  const isRepeated =
+    known?.name === index.name &&
+    isMovable(known) &&
+    isMovable(index) &&
+    countAddedFields(index, known) !== undefined;
+  if (!isRepeated) indexes.put(database, index);
 }
 
 function alterIndex(indexes: SourceIndexes, logged: DatabaseCommand): void {
@@ -52,8 +67,17 @@ function alterIndex(indexes: SourceIndexes, logged: DatabaseCommand): void {
   const known = requireIndex(indexes, logged, 1);
   if (!isMovable(known)) return;
   const added = readWords(command, command.keyword(2) === 'skipinitialscan' ? 5 : 4);
-  const alter = () => ({ words: addFields(known.words, added), aliases: known.aliases });
+  const alter = () => {
+    return hasFields(known, added) ? known : { ...known, words: addFields(known.words, added) };
+  };
   indexes.put(known.keyspace, defineIndex(known.name, alter));
+}
+
+/** Whether the index has fields with the names of these fields. Throws SearchError. */
+function hasFields({ words }: MovedIndex, added: readonly string[]): boolean {
+  const { fieldsByName } = parseRecordedDefinition(words);
+  const { fields } = parseRecordedDefinition([...splitDefinition(words).head, ...added]);
+  return fields.every(({ name }) => fieldsByName.has(name));
 }
 
 function deleteAlias(indexes: SourceIndexes, logged: DatabaseCommand): void {

@@ -94,6 +94,17 @@ it('the indexes of a source are named, or reported as unknown', requires('redis8
   assert.match(refused, /may have search indexes, but listing them has failed \(.* no permissions/);
 });
 
+it('two databases of Valkey may have indexes of one name', requires('valkey9'), async (t) => {
+  const source = await TestSource.start('valkey9', '--rename-command', 'TIME', 'FT._LIST');
+  t.after(() => source.stop());
+  await source.runAll(['SELECT 1', 'SET key value']);
+  const indexes = (await read(source.url)).content.indexes.list();
+  assert.deepEqual(
+    indexes.map(({ keyspace }) => keyspace),
+    ['0', '0', '1', '1'],
+  );
+});
+
 for (const tool of ['redis7', 'redis8'] as const) {
   it(`collections of ${tool} are read in pages if DUMP is denied`, requires(tool), async (t) => {
     const source = await TestSource.start(tool);

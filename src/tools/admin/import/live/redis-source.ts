@@ -136,8 +136,9 @@ class LiveReader {
         await this.#readLibraries(address);
       const { database: chosen } = this.#content;
       const used = [...info.matchAll(/^db(\d+):/gm)].map(([, number = '']) => number);
-      if (which === 'all') await this.#readIndexes(address, chosen === undefined ? used : [chosen]);
-      for (const database of chosen === undefined ? used : [chosen]) {
+      const databases = chosen === undefined ? used : [chosen];
+      if (which === 'all') await this.#readIndexes(address, databases, info);
+      for (const database of databases) {
         await this.#readShard({ address, database }, which);
       }
       // Checks the role again, because a replica that resynchronizes replaces its data during the
@@ -174,9 +175,11 @@ class LiveReader {
   /**
    * Asks every server, because a managed service may have search without listing a module. Redis
    * has indexes only in database 0, even while that is empty, but lists them in every database.
+   * Valkey has separate indexes in each database.
    */
-  async #readIndexes(address: Address, databases: readonly string[]): Promise<void> {
+  async #readIndexes(address: Address, databases: readonly string[], info: string): Promise<void> {
     const { database: chosen, indexes, notes } = this.#content;
+    const isValkey = infoField(info, 'valkey_version') !== undefined;
     let namesInZero = new Set<string>();
     for (const database of new Set(['0', ...databases])) {
       const ask: Ask = async (...words) => {
@@ -190,7 +193,7 @@ class LiveReader {
         return;
       }
       const own = names.filter((name) => !namesInZero.has(name));
-      if (database === '0') namesInZero = new Set(names);
+      if (database === '0' && !isValkey) namesInZero = new Set(names);
       if (database !== (chosen ?? database)) continue;
       const described = await describeIndexes(ask, own);
       for (const index of described.indexes) indexes.put(database, index);

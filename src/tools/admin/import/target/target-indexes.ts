@@ -51,6 +51,7 @@ export function describeOutcome(outcome: IndexOutcome): string | undefined {
   const { keyspace, kind, name, reason = '', result } = outcome;
   const subject = `The ${kind} ${name} of keyspace ${escapeControls(keyspace)}`;
   if (result === 'skipped') return `${subject} is left out: ${reason.replace(/\.?$/, '.')}`;
+  if (result === 'extended') return `${subject} lacked some fields, which are added.`;
   return result === 'replaced' ? `${subject} was different, and is replaced.` : undefined;
 }
 
@@ -77,12 +78,11 @@ export class TargetIndexes {
       return { keyspace: this.#keyspace, kind, name: printable(name), ...verdict };
     };
     if (!isMovable(index)) return [describe('index', index.name, skip(index.obstacle))];
-    const verdict = await this.#attempt(() => this.#writeDefinition(index));
+    const verdict = await this.#writeDefinition(index);
     const outcomes = [describe('index', index.name, verdict)];
     for (const alias of index.aliases) {
-      const write = () => this.#writeAlias(alias, index.name);
-      const own =
-        verdict.result === 'skipped' ? skip('so is its index') : await this.#attempt(write);
+      const isLeftOut = verdict.result === 'skipped';
+      const own = isLeftOut ? skip('so is its index') : await this.#writeAlias(alias, index.name);
       outcomes.push(describe('alias', alias, own));
     }
     return outcomes;
@@ -124,35 +124,51 @@ export class TargetIndexes {
     return skip(`the target has refused it (${escapeControls(outcome.message)})`);
   }
 
-  async #writeDefinition(index: MovedIndex): Promise<Verdict> {
+  /** A retry after a lost reply finds the work half done, so the first look gives the verdict. */
+  #writeDefinition(index: MovedIndex): Promise<Verdict> {
+    let first: { readonly former: FoundIndex | undefined } | undefined;
+    return this.#attempt(async () => {
+      const existing = await this.#readExisting();
+      first ??= { former: existing.get(index.name) };
+      const { former } = first;
+      if (former === undefined) return await this.#complete(index, 'written');
+      const addedCount = isMovable(former) ? countAddedFields(former, index) : undefined;
+      if (addedCount === 0) return { result: 'same' };
+      if (!this.#overwrites) return skip(DIFFERENT);
+      // An index that could not be created again is never dropped.
+      if (!isMovable(former)) return skip(`the target has a different index (${former.obstacle})`);
+      if (addedCount === undefined) return await this.#replace(former, index);
+      return await this.#complete(index, 'extended');
+    });
+  }
+
+  /** Creates the index, or adds the fields that it lacks. */
+  async #complete(index: MovedIndex, result: Verdict['result']): Promise<Verdict> {
     const existing = await this.#readExisting();
     const known = existing.get(index.name);
     if (known === undefined) {
       await this.#create(index);
       existing.set(index.name, { ...index, aliases: [] });
-      return { result: 'written' };
+      return { result };
     }
-    const addedCount = isMovable(known) ? countAddedFields(known, index) : undefined;
-    if (addedCount === 0) return { result: 'same' };
-    if (!this.#overwrites) return skip(DIFFERENT);
-    // An index that could not be created again is never dropped.
-    if (!isMovable(known)) return skip(`the target has a different index (${known.obstacle})`);
-    if (addedCount === undefined) await this.#replace(known, index);
-    else {
-      const added = splitDefinition(index.words).fields.slice(-addedCount);
-      await this.#addFields(index.name, groupFields(added));
-    }
+    if (!isMovable(known)) return skip(DIFFERENT);
+    const addedCount = countAddedFields(known, index);
+    if (addedCount === undefined) return skip(DIFFERENT);
+    const added = splitDefinition(index.words).fields.slice(-addedCount);
+    if (addedCount > 0) await this.#addFields(index.name, groupFields(added));
     existing.set(index.name, { ...index, aliases: known.aliases });
-    return { result: addedCount === undefined ? 'replaced' : 'extended' };
+    return { result };
   }
 
   /** If the target refuses the new definition, the former is put back. Its aliases stay. */
-  async #replace(former: MovedIndex, index: MovedIndex): Promise<void> {
-    await this.#send('FT.DROPINDEX', index.name);
-    const refusal = await this.#create(index).catch(toRefusal);
-    if (refusal !== undefined) await this.#create(former);
+  async #replace(former: MovedIndex, index: MovedIndex): Promise<Verdict> {
+    await this.drop(index.name);
+    const outcome = await this.#complete(index, 'replaced').catch(toRefusal);
+    if (outcome instanceof Error) await this.#create(former);
     for (const alias of former.aliases) await this.#send('FT.ALIASUPDATE', alias, index.name);
-    if (refusal !== undefined) throw refusal;
+    this.#existing = undefined;
+    if (outcome instanceof Error) throw outcome;
+    return outcome;
   }
 
   async #create({ name, words }: MovedIndex): Promise<void> {
@@ -169,13 +185,17 @@ export class TargetIndexes {
     for (const group of groups) await this.#send('FT.ALTER', name, 'SCHEMA', 'ADD', ...group);
   }
 
-  async #writeAlias(alias: string, name: string): Promise<Verdict> {
-    const owner = await this.#findOwner(alias);
-    if (owner === name) return { result: 'same' };
-    if (owner !== undefined && !this.#overwrites) return skip(ALIAS_IN_USE);
-    await this.#send(owner === undefined ? 'FT.ALIASADD' : 'FT.ALIASUPDATE', alias, name);
-    this.#existing = undefined;
-    return { result: owner === undefined ? 'written' : 'replaced' };
+  #writeAlias(alias: string, name: string): Promise<Verdict> {
+    let result: Verdict['result'] = 'same';
+    return this.#attempt(async () => {
+      const owner = await this.#findOwner(alias);
+      if (owner === name) return { result };
+      if (owner !== undefined && !this.#overwrites) return skip(ALIAS_IN_USE);
+      result = owner === undefined ? 'written' : 'replaced';
+      await this.#send(owner === undefined ? 'FT.ALIASADD' : 'FT.ALIASUPDATE', alias, name);
+      this.#existing = undefined;
+      return { result };
+    });
   }
 
   /** Returns the name of the index that has this alias. */
