@@ -13,6 +13,7 @@ import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
 import { UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { SearchIndex } from '../../../parts/search/search-index.ts';
+import type { Cursor } from '../feed/cursor.ts';
 import { CLOSED, type HeldIndex } from './held-index.ts';
 import type { FollowerProgress } from './index-consumers.ts';
 import { IndexFollower } from './index-follower.ts';
@@ -136,11 +137,16 @@ export class DatabaseIndexes {
       if (this.#shared.hasStragglers) void this.#logFailure(() => this.#readStragglers());
     });
     for (const index of [...this.#shared.indexes]) {
-      const cursor = this.#shared.passedCursor;
-      if (cursor === undefined || !this.isReady(index) || index.droppedMs !== undefined) continue;
-      await this.#logFailure(() => index.saveIfDue(cursor));
+      const cursor = this.findCursorToSave(index);
+      if (cursor !== undefined) await this.#logFailure(() => index.saveIfDue(cursor));
     }
     this.#isMaintaining = false;
+  }
+
+  /** Returns the cursor of an index that is complete and defined. */
+  findCursorToSave(index: HeldIndex): Cursor | undefined {
+    const isWorthSaving = this.isReady(index) && index.droppedMs === undefined;
+    return isWorthSaving ? this.#shared.passedCursor : undefined;
   }
 
   async #waitForPass(index: HeldIndex, checkWait: () => void): Promise<void> {

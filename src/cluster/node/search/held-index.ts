@@ -13,6 +13,7 @@ import { IndexFile } from './index-file.ts';
 import { IndexRoutes } from './index-routes.ts';
 import { IndexedDocuments } from './indexed-documents.ts';
 import type { SearchContext } from './search-context.ts';
+import { waitWhileActive } from './waiters.ts';
 
 /** The file is written again when this share of the documents has changed. */
 const UNSAVED_SHARE_MAX = 1 / 4;
@@ -20,6 +21,8 @@ const UNSAVED_SHARE_MAX = 1 / 4;
 const SAVE_REST_FACTOR = 20;
 /** All nodes retain the removals since the saved cursor, so it must not become older than this. */
 const SAVE_INTERVAL_MS = 10 * 60_000;
+/** A stopping node saves for at most this long. `kvorum dev` kills a node after ten seconds. */
+const CLOSING_SAVE_MS = 6_000;
 
 export const CLOSED = new KvorumError('CLOSED', 'the index was closed on this node', 'Try again.');
 const SAVE_TOO_COSTLY = new KvorumError(
@@ -66,6 +69,8 @@ export class HeldIndex {
   #unsavedCount = 0;
   #hasTriedFile = false;
   #isClosed = false;
+  /** The monotonic time at which a save is given up. */
+  #savesEndMs = Number.POSITIVE_INFINITY;
 
   constructor(context: SearchContext, options: HeldIndexOptions) {
     this.record = options.record;
@@ -91,20 +96,40 @@ export class HeldIndex {
     if (this.#isClosed) throw CLOSED;
   };
 
-  /** Reads the current documents of some keys. Rejects with the errors of the feed. */
-  readonly readDocuments = (
+  /**
+   * Reads the current documents of some keys. Rejects with the errors of the feed, and with those
+   * of `checkActive`, which is called regularly. No document is visited after that.
+   */
+  readonly readDocuments = async (
     keys: readonly string[],
     visit: (key: string, source?: Source) => Promise<void>,
+    checkActive: () => void,
   ): Promise<void> => {
-    return readDocuments(this.#context, {
+    const { checkOpen, clock, view } = this.#context;
+    let state: 'reading' | 'visiting' | 'ended' = 'reading';
+    const checkWanted = () => {
+      if (state === 'ended') throw CLOSED;
+      checkOpen();
+    };
+    const reading = readDocuments(this.#context, {
       routes: this.#routes,
       keys,
-      checkActive: this.#context.checkOpen,
-      visit: (key, content) => {
-        const isLive = isDocument(content) && content.expiresAtMs > this.#context.view.wallMs();
-        return visit(key, isLive ? content.source : undefined);
+      checkActive: checkWanted,
+      visit: async (key, content) => {
+        checkWanted();
+        const isLive = isDocument(content) && content.expiresAtMs > view.wallMs();
+        state = 'visiting';
+        await visit(key, isLive ? content.source : undefined);
+        state = 'reading';
       },
     });
+    try {
+      await waitWhileActive(clock, reading, () => {
+        if (state === 'reading') checkActive();
+      });
+    } finally {
+      state = 'ended';
+    }
   };
 
   /** Replaces or removes a document. Only one call may run at a time. */
@@ -169,6 +194,10 @@ export class HeldIndex {
 
   /** The documents must be at least as new as the cursor. Rejects with the errors of the disk. */
   async saveIfDue(cursor: Cursor): Promise<void> {
+    if (!this.#isClosed) await this.#saveIfDue(cursor);
+  }
+
+  async #saveIfDue(cursor: Cursor): Promise<void> {
     const { clock, counters } = this.#context;
     const documents = this.#documents;
     if (!this.#isSaveDue()) return;
@@ -190,15 +219,27 @@ export class HeldIndex {
     if (!isUnchanged) counters.saves += 1;
   }
 
-  /** Stops all work, and resolves when the file is closed. Never rejects. */
-  close(): Promise<void> {
+  /**
+   * Stops all work, except for a save that is running or due, which spares the next start a copy.
+   * `cursor` is undefined unless the index is complete. Never rejects.
+   */
+  async close(cursor?: Cursor): Promise<void> {
+    const { clock, log } = this.#context;
     this.#isClosed = true;
-    return this.#file.drained;
+    this.#savesEndMs = Math.min(this.#savesEndMs, clock.monotonicMs() + CLOSING_SAVE_MS);
+    this.#nextSaveMs = 0;
+    if (cursor !== undefined) {
+      await this.#saveIfDue(cursor).catch((error) => {
+        log.info('index not saved', { index: this.definition.name, why: messageOf(error) });
+      });
+    }
+    await this.#file.drained;
   }
 
-  /** Like close(), and also removes the file. */
+  /** Stops all work, and removes the file. Never rejects. */
   async discard(): Promise<void> {
     this.#isClosed = true;
+    this.#savesEndMs = Number.NEGATIVE_INFINITY;
     await this.#removeFile();
   }
 
@@ -217,7 +258,8 @@ export class HeldIndex {
     const { measureUsedShare } = this.#options;
     const shareMax = (1 + measureUsedShare()) / 2;
     return () => {
-      if (this.#isClosed || documents !== this.#documents) throw CLOSED;
+      const isLate = this.#context.clock.monotonicMs() >= this.#savesEndMs;
+      if (isLate || documents !== this.#documents) throw CLOSED;
       if (measureUsedShare() > shareMax) throw SAVE_TOO_COSTLY;
     };
   }

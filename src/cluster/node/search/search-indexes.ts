@@ -223,7 +223,10 @@ export class SearchIndexes {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all(Array.from(this.#held.values(), (held) => held.close()));
+    const closing = Array.from(this.#held.values(), (held) => {
+      return held.close(this.#databaseOf(held.record).findCursorToSave(held));
+    });
+    await Promise.all(closing);
   }
 
   /** Shows this node the latest topology, in which the index may have another definition. */

@@ -97,6 +97,25 @@ test('a restarted node loads its index, and reads only the later changes', async
   ok(changes < 5, `${changes} changes were read`);
 });
 
+for (const moment of ['before', 'during'] as const) {
+  test(`a node that stops ${moment} the first save of an index loads that index`, async () => {
+    const { scenario, cluster, world, diskOf, figuresOf, fill, find } = await beginSearch();
+    await fill(40);
+    await find('n2');
+    const hasFile = async () => (await diskOf('n2').list()).some(parseIndexFileName);
+    const waitForFile = async () => {
+      while (!(await hasFile())) await world.sleep(0.1);
+    };
+    if (moment === 'during') await world.settle(waitForFile());
+    equal(figuresOf('n2').saves, 0);
+    await world.settle(cluster.stop('n2'));
+    await scenario.send('n1', 'DEL', 'doc:1');
+    await scenario.start('n2');
+    equal((await find('n2')).length, 41);
+    deepEqual([figuresOf('n2').loads, figuresOf('n2').copies], [1, 0]);
+  });
+}
+
 test('a damaged file is replaced by a copy of all keys', async () => {
   const { scenario, cluster, world, diskOf, figuresOf, fill, find } = await beginSearch();
   await fill(40);

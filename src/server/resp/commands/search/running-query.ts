@@ -208,13 +208,17 @@ export class RunningQuery implements MemoryMeter {
     let readBytes = 0;
     try {
       this.checkActive();
-      await opened.readDocuments(wanted, async (key, source) => {
-        await this.#search.run(accept(key, source), this.checkActive);
-        readCount += 1;
-        readBytes += key.length + measureSource(source);
-        meanDocumentBytes.set(opened.index, Math.ceil((readBytes + 1) / readCount));
-        if (readBytes > 2 * expectedBytes && !this.#result.hasRoom) throw OUT_OF_ROOM;
-      });
+      await opened.readDocuments(
+        wanted,
+        async (key, source) => {
+          await this.#search.run(accept(key, source), this.checkActive);
+          readCount += 1;
+          readBytes += key.length + measureSource(source);
+          meanDocumentBytes.set(opened.index, Math.ceil((readBytes + 1) / readCount));
+          if (readBytes > 2 * expectedBytes && !this.#result.hasRoom) throw OUT_OF_ROOM;
+        },
+        this.checkActive,
+      );
     } catch (error) {
       if (error !== OUT_OF_ROOM) throw error;
     } finally {
