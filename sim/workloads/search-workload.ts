@@ -10,9 +10,12 @@ import { connectToAny, outcomeOf, withinTimeout } from './workload.ts';
 const CREATE = 'FT.CREATE colors PREFIX 1 doc: SCHEMA color TAG version NUMERIC'.split(' ');
 const KEYS = Array.from({ length: 30 }, (_, number) => `doc:${number}`);
 const COLORS = ['red', 'green', 'blue'];
-/** Replaces a hash. The time to live applies to the key, to its color, or to nothing. */
+/**
+ * Replaces a hash. Every other version keeps the key, so that its pages change in place. The time
+ * to live applies to the key, to its color, or to nothing.
+ */
 const REPLACE = `
-  redis.call('DEL', KEYS[1])
+  redis.call(ARGV[2] % 2 == 0 and 'DEL' or 'PERSIST', KEYS[1])
   redis.call('HSET', KEYS[1], 'color', ARGV[1], 'version', ARGV[2], 'padding', ARGV[3])
   if ARGV[4] == 'key' then redis.call('PEXPIRE', KEYS[1], ARGV[5]) end
   if ARGV[4] == 'field' then redis.call('HPEXPIRE', KEYS[1], ARGV[5], 'FIELDS', 1, 'color') end`;

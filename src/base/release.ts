@@ -65,6 +65,9 @@ export const SLOT_DIGEST_RELEASE = 7;
 /** The first release that lists the changes of several prefixes (feed/change-listing.ts). */
 export const FEED_PREFIXES_RELEASE = 7;
 
+/** The first release whose feed asks replicas for versions and pages (feed/merged-read.ts). */
+export const FEED_VERSIONS_RELEASE = 7;
+
 /** The first release that reads tables with a prefix index (sstable/prefix-index.ts). */
 export const PREFIX_INDEX_RELEASE = 7;
 

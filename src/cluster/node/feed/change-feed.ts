@@ -1,7 +1,7 @@
 // The change feed of a node. docs/internals/data-transfer.md#the-change-feed explains the design.
 //
 //   read()  ──► feed-step.ts ──► change-listing.ts ──► feed-member.ts on each member
-//                            └─► monotonic-read.ts ──► feed-member.ts, then key-events.ts
+//                            └─► key-events.ts ──► monotonic-read.ts ──► merged-read.ts
 //   consumers.ts ──► retention.ts ──► the engine retains removals ──► removal-copy.ts
 
 import { crc32 } from '../../../base/checksum.ts';

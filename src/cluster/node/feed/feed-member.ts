@@ -8,10 +8,16 @@
 // keys are listed as changed, and their read waits. An open intent therefore holds up only the
 // consumers that read one of its keys.
 
+import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
-import { encodeObject } from '../../../dynamo/causality/object-format.ts';
+import {
+  encodeObject,
+  isMergedFormat,
+  readVersion,
+} from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type {
   ChangeRange,
@@ -20,9 +26,11 @@ import type {
   InKeyspace,
   ListRemovals,
   ReadStates,
+  ReadVersions,
   ReplicaState,
   ShareProgress,
   StoreStates,
+  WantedKey,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import type { FeedContext } from './feed-context.ts';
 import { listChangedKeys, listRemovedKeys } from './local-changes.ts';
@@ -76,6 +84,7 @@ export class FeedMember {
       case 'feed-list-prefixes':
         return this.#list(request, sender);
       case 'feed-read':
+      case 'feed-read-versions':
         return this.#read(request, sender);
       case 'feed-store':
         return this.#admit(() => this.#store(request));
@@ -117,36 +126,44 @@ export class FeedMember {
     };
   }
 
-  async #read({ keyspace, keys }: ReadStates, sender: MemberIndex | undefined): Promise<FeedReply> {
+  async #read(
+    request: ReadStates | ReadVersions,
+    sender: MemberIndex | undefined,
+  ): Promise<FeedReply> {
     const { clock, replica, requestMs } = this.#context;
+    const { keyspace } = request;
     const endMs = clock.monotonicMs() + requestMs / 4;
-    const wanted = keys.map(({ slot, key }) => ({ keyspace, slot, key }));
+    const wanted = request.keys.map((each) => {
+      const needsValue = 'needsValue' in each ? each.needsValue : true;
+      return { keyspace, slot: each.slot, key: each.key, needsValue };
+    });
     const options = { sender, needsMajority: true };
     await Promise.all(wanted.flatMap((at) => replica.marks.whenApplied(at, options) ?? []));
     return await this.#admit(() => this.#readStates(wanted, endMs));
   }
 
-  async #readStates(keys: readonly KeyAt[], endMs: number): Promise<FeedReply> {
-    const { clock } = this.#context;
+  async #readStates(keys: readonly (KeyAt & WantedKey)[], endMs: number): Promise<FeedReply> {
+    const { clock, engine, rebuild, replica } = this.#context;
     const states: ReplicaState[] = [];
     let bytes = 0;
     for (const at of keys) {
-      const state = await this.#readState(at);
-      states.push(state);
-      bytes += state.object.length;
+      const isComplete = !rebuild.isRebuilding(at) && !replica.marks.isDropped(at);
+      // The watermark is read first, because it may rise over a write that arrives during the read.
+      const absent = this.#describeAbsence(at);
+      const reading = engine.get(at);
+      const stored = reading instanceof Promise ? await reading : reading;
+      const object = stored?.value ?? encodeObject(absent);
+      states.push({ object: at.needsValue ? object : cutAfterVersion(object), isComplete });
+      bytes += object.length;
       if (bytes >= OBJECTS_BYTES || clock.monotonicMs() >= endMs) break;
     }
     return { kind: 'feed-states', states };
   }
 
-  async #readState(at: KeyAt): Promise<ReplicaState> {
-    const { engine, rebuild, replica, view } = this.#context;
-    const isComplete = !rebuild.isRebuilding(at) && !replica.marks.isDropped(at);
+  #describeAbsence(at: KeyAt): StoredObject {
+    const { replica, view } = this.#context;
     const isHolder = view.holders(view.keyspace(at.keyspace), at.slot).includes(view.self);
-    // The watermark is read first, because it may rise over a write that arrives during the read.
-    const absent = isHolder ? replica.objectOf(at, undefined) : EMPTY_OBJECT;
-    const stored = await engine.get(at);
-    return { object: stored?.value ?? encodeObject(absent), isComplete };
+    return isHolder ? replica.objectOf(at, undefined) : EMPTY_OBJECT;
   }
 
   async #store({ keyspace, objects }: StoreStates): Promise<FeedReply> {
@@ -179,4 +196,12 @@ export class FeedMember {
       progress: progress.map(({ id }) => this.#retention.progressOf(id)),
     };
   }
+}
+
+/** A counter or a table may differ between copies with the same version, so it stays whole. */
+function cutAfterVersion(object: Buffer): Buffer {
+  if (isMergedFormat(object[0] as number)) return object;
+  const reader = new ByteReader(object);
+  readVersion(reader);
+  return object.subarray(0, reader.at);
 }

@@ -27,7 +27,6 @@ import { cursorExpired } from './consumers.ts';
 import { type Cursor, type Membership, type Pass, withFinishedPass } from './cursor.ts';
 import type { FeedContext } from './feed-context.ts';
 import { type KeyEvent, KeyEvents, type ValueSelection } from './key-events.ts';
-import { readMonotonically } from './monotonic-read.ts';
 import { Participants } from './participants.ts';
 import type { Patience } from './patience.ts';
 
@@ -100,8 +99,8 @@ export class FeedStep {
     const pass = this.cursor.pass ?? this.#beginPass(listing, reason !== undefined);
     const { mayRead, isRefused } = this.#selection;
     const pace = new CollectionPace(this.cursor.paced, this.#beganMs);
-    const createEvents = () =>
-      new KeyEvents(this.#participants, this.#selection, { hasDeletes: !pass.isCopy, pace });
+    const options = { hasDeletes: !pass.isCopy, isBulk: pass.isCopy, pace };
+    const createEvents = () => new KeyEvents(this.#participants, this.#selection, options);
     const stop = yield* emit(
       createEvents(),
       listing.keys.filter(({ key }) => mayRead(key)),
@@ -205,7 +204,7 @@ export async function* readStates(
   assert(selection.isUrgent === true, 'no collection of the selection pauses');
   const { number } = findKeyspace(context.map.topology.served, String(selection.database));
   const participants = new Participants(context, number, { isUrgent: true });
-  const options = { hasDeletes: true, pace: new CollectionPace([], 0) };
+  const options = { hasDeletes: true, isBulk: false, pace: new CollectionPace([], 0) };
   for (let unread = keys.map(toChangedKey); unread.length > 0;) {
     const stop = yield* emit(new KeyEvents(participants, selection, options), unread);
     unread = stop === undefined ? [] : unread.slice(unread.indexOf(stop) + 1);
@@ -221,7 +220,7 @@ async function* emit(
   // On a busy node, each further round trip would keep the clients of an urgent reader waiting.
   const firstCount = events.participants.mayHurry ? LISTED_KEYS_MAX : FIRST_READ_KEYS;
   for (let done = 0, count = firstCount; done < keys.length;) {
-    const states = await readMonotonically(events.participants, keys.slice(done, done + count));
+    const states = await events.readStates(keys.slice(done, done + count));
     for (const index of states.keys()) {
       for await (const event of events.of(states, index)) {
         const newest = event.kind === 'key' ? event.values[0] : undefined;

@@ -1,9 +1,12 @@
 // Turns the states of keys into the events of the feed. The pages of a collection are read from its
-// leader, which shows them at one position of the log (leader/maintenance/chunks.ts).
+// leader, which shows them at one position of the log (leader/maintenance/chunks.ts). An urgent
+// reader first tries the replicas (replica-pages.ts).
 
 import { printable } from '../../../base/byte-text.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
+import { FEED_VERSIONS_RELEASE } from '../../../base/release.ts';
+import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
 import { STUB_EXPIRY } from '../../../dynamo/causality/stub.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
 import { visibleSiblings } from '../../../dynamo/objects/expiring-head.ts';
@@ -25,9 +28,12 @@ import {
 } from '../../keyspace/slot-reads/collection-parts.ts';
 import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
 import { hasPagedSibling } from '../../keyspace/slot-reads/whole-strings.ts';
+import type { ChangedKey } from './change-listing.ts';
 import type { CollectionPace } from './collection-pace.ts';
+import type { ReadOptions } from './merged-read.ts';
 import { type KeyState, readMonotonically } from './monotonic-read.ts';
 import type { Participants } from './participants.ts';
+import { type PagedHead, readPagesOfReplicas } from './replica-pages.ts';
 
 export type KeyEvent =
   /**
@@ -37,7 +43,7 @@ export type KeyEvent =
   /** Pages of the collection in the next `key` event. */
   | { readonly kind: 'pages'; readonly pages: Chunk['pages'] };
 
-/** Limits the collections whose first chunks are fetched at once. Most have no further chunk. */
+/** Limits the collections that are fetched at once, whole or with their first chunks. */
 const FETCHED_AT_ONCE = { count: 256, bytes: 2 * 1024 * 1024 };
 
 const INTERRUPTED = new KvorumError(
@@ -65,9 +71,18 @@ export interface ValueSelection {
   readonly skipsDamagedKeys?: boolean;
 }
 
-export interface EventOptions {
+export interface EventOptions extends ReadOptions {
   readonly hasDeletes: boolean;
   readonly pace: CollectionPace;
+}
+
+interface PagedState extends PagedHead {
+  readonly state: KeyState;
+}
+
+interface WholeCollection {
+  readonly head: Sibling;
+  readonly pages: Chunk['pages'];
 }
 
 export class KeyEvents {
@@ -78,13 +93,22 @@ export class KeyEvents {
   readonly #options: EventOptions;
   readonly #nowMs: number;
   readonly #firstChunks = new Map<KeyState, ChunkPortion | 'damaged'>();
+  readonly #wholeCollections = new Map<KeyState, WholeCollection>();
+  readonly #mayAskReplicas: boolean;
 
   constructor(participants: Participants, selection: ValueSelection, options: EventOptions) {
     this.#selection = selection;
     this.participants = participants;
     this.#options = options;
+    this.#mayAskReplicas =
+      selection.isUrgent === true && participants.context.map.hasRelease(FEED_VERSIONS_RELEASE);
     // A wrong expiry would never be corrected, so the clock of one node does not decide it.
     this.#nowMs = Math.max(STUB_EXPIRY + 1, participants.context.view.erasableMs());
+  }
+
+  /** Returns the states of the first keys. Rejects with NO_ANSWER. */
+  readStates(keys: readonly ChangedKey[]): Promise<KeyState[]> {
+    return readMonotonically(this.participants, keys, this.#options);
   }
 
   /** Yields the events of `states[index]`. Rejects with NO_ANSWER, or the error of a leader. */
@@ -93,8 +117,11 @@ export class KeyEvents {
     if (!this.#needsPages(state)) {
       yield* this.#finish(state.key, await this.#valuesOf(state), 0);
     } else if (!this.#options.pace.defer(state.key)) {
-      if (!this.#firstChunks.has(state)) await this.#fetchFirstChunks(states.slice(index));
-      yield* this.#readCollection(state);
+      const isFetched = this.#firstChunks.has(state) || this.#wholeCollections.has(state);
+      if (!isFetched) await this.#fetchCollections(states.slice(index));
+      yield* this.#wholeCollections.has(state)
+        ? this.#takeWholeCollection(state)
+        : this.#readCollection(state);
     }
   }
 
@@ -138,20 +165,45 @@ export class KeyEvents {
       .values;
   }
 
-  async #fetchFirstChunks(states: readonly KeyState[]): Promise<void> {
+  /** Fetches the first few collections, or else their first chunks. */
+  async #fetchCollections(states: readonly KeyState[]): Promise<void> {
+    const batch = this.#takeBatch(states);
+    const found = this.#mayAskReplicas
+      ? await readPagesOfReplicas(this.participants, batch, this.#options)
+      : undefined;
+    const fetches = batch.map(async (collection) => {
+      const { head, state } = collection;
+      const pages = found?.get(collection);
+      if (pages !== undefined) this.#wholeCollections.set(state, { head, pages });
+      else {
+        const start = encodeCursor({ key: state.key, token: 0, unread: [] });
+        this.#firstChunks.set(state, await this.#fetchChunk(start));
+      }
+    });
+    await Promise.all(fetches);
+  }
+
+  #takeBatch(states: readonly KeyState[]): PagedState[] {
     const wanted = states
       .values()
       .filter((state) => this.#needsPages(state) && !this.#options.pace.defer(state.key));
-    const fetches: Promise<unknown>[] = [];
+    const batch: PagedState[] = [];
     let bytes = 0;
     for (const state of wanted.take(FETCHED_AT_ONCE.count)) {
-      const start = encodeCursor({ key: state.key, token: 0, unread: [] });
-      fetches.push(this.#fetchChunk(start).then((chunk) => this.#firstChunks.set(state, chunk)));
-      const [head] = visibleSiblings(state.object, this.#nowMs);
-      bytes += Math.min(CHUNK_BYTES, sizeOfValue(head as ChunkValue));
+      const head = visibleSiblings(state.object, this.#nowMs)[0] as Sibling;
+      batch.push({ slot: state.slot, head, state });
+      bytes += this.#mayAskReplicas ? sizeOfValue(head) : Math.min(CHUNK_BYTES, sizeOfValue(head));
       if (bytes >= FETCHED_AT_ONCE.bytes) break;
     }
-    await Promise.all(fetches);
+    return batch;
+  }
+
+  *#takeWholeCollection(state: KeyState): Generator<KeyEvent> {
+    const { head, pages } = this.#wholeCollections.get(state) as WholeCollection;
+    this.#wholeCollections.delete(state);
+    yield { kind: 'pages', pages };
+    const pageBytes = pages.reduce((sum, [, bytes]) => sum + bytes.length, 0);
+    yield* this.#finish(state.key, [head], pageBytes);
   }
 
   async #fetchChunk(cursor: Buffer): Promise<ChunkPortion | 'damaged'> {
@@ -207,7 +259,7 @@ export class KeyEvents {
    * expired or has lost its pages to a flush.
    */
   async *#readReplaced(before: KeyState, found: ChunkValue | undefined): AsyncGenerator<KeyEvent> {
-    const [state] = (await readMonotonically(this.participants, [before])) as [KeyState];
+    const [state] = (await this.readStates([before])) as [KeyState];
     if (!descends(before.object.context, state.object.context)) yield* this.of([state], 0);
     else if (found === undefined) yield* this.#finish(state.key, [], 0);
     else throw INTERRUPTED;

@@ -84,6 +84,11 @@ export class Participants {
     return this.members.has(member) && !this.stragglers.has(member);
   }
 
+  /** Whether the member is likely to respond before the step goes on. */
+  isPrompt(member: MemberIndex): boolean {
+    return this.hasKeptUp(member) && !this.#isSlow(member);
+  }
+
   /** Resolves when all members have responded or failed, or earlier if the step may hurry. */
   async askAll<Kind extends FeedReply['kind']>(round: Round<Kind>): Promise<void> {
     const sentMs = this.context.clock.monotonicMs();

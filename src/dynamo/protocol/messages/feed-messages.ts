@@ -18,7 +18,13 @@ import {
 } from '../field-codec.ts';
 
 export type FeedRequest =
-  ListChanges | ListPrefixes | ReadStates | StoreStates | ShareProgress | ListRemovals;
+  | ListChanges
+  | ListPrefixes
+  | ReadStates
+  | ReadVersions
+  | StoreStates
+  | ShareProgress
+  | ListRemovals;
 export type FeedReply = ListedChanges | States | StoredStates | SharedProgress | ListedRemovals;
 
 export function isFeedRequest(request: { readonly kind: string }): request is FeedRequest {
@@ -87,6 +93,17 @@ export interface ListedChanges extends ListedKeys {
 export interface ReadStates extends InKeyspace {
   readonly kind: 'feed-read';
   readonly keys: readonly SlotKey[];
+}
+
+export interface WantedKey extends SlotKey {
+  /** If false, the reply may have only the version with which the object begins. */
+  readonly needsValue: boolean;
+}
+
+/** Needs FEED_VERSIONS_RELEASE. Its reply has as many states as the reply to ReadStates. */
+export interface ReadVersions extends InKeyspace {
+  readonly kind: 'feed-read-versions';
+  readonly keys: readonly WantedKey[];
 }
 
 export interface ReplicaState {
@@ -199,6 +216,11 @@ export const FEED_LISTED = record<Body<ListedChanges>>({
 });
 
 export const FEED_READ = record<Body<ReadStates>>({ ...IN_KEYSPACE, keys: KEYS });
+
+export const FEED_READ_VERSIONS = record<Body<ReadVersions>>({
+  ...IN_KEYSPACE,
+  keys: list(record<WantedKey>({ slot: SLOT, key: BYTES, needsValue: FLAG })),
+});
 
 export const FEED_STATES = record<Body<States>>({
   states: checked(

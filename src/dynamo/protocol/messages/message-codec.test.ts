@@ -178,6 +178,7 @@ const REQUESTS: Request[] = [
     count: 9,
   },
   { kind: 'feed-read', keyspace, epoch: 4, keys: [{ slot, key }] },
+  { kind: 'feed-read-versions', keyspace, epoch: 4, keys: [{ slot, key, needsValue: false }] },
   { kind: 'feed-store', keyspace, epoch: 4, objects: [{ slot, key, object: key }] },
   {
     kind: 'feed-share',

@@ -58,6 +58,7 @@ import {
   FEED_LIST_REMOVALS,
   FEED_LISTED,
   FEED_READ,
+  FEED_READ_VERSIONS,
   FEED_REMOVALS,
   FEED_SHARE,
   FEED_SHARED,
@@ -381,6 +382,7 @@ const REQUESTS: Formats<Request> = {
   'feed-share': [113, FEED_SHARE],
   'feed-list-removals': [114, FEED_LIST_REMOVALS],
   'feed-list-prefixes': [115, FEED_LIST_PREFIXES],
+  'feed-read-versions': [116, FEED_READ_VERSIONS],
   'transfer-survey': [130, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
   'transfer-plan': [131, record({ range: TRANSFER_RANGE, sequence: VARINT })],
   'transfer-write': [

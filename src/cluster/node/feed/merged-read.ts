@@ -1,0 +1,185 @@
+// Reads the copies of keys from at least a majority of their replicas, and merges them.
+//
+// Replicas nearly always agree. So in a large read, only one replica sends the object of a key, and
+// the others send their versions. If a version differs, or if that replica is late, a second round
+// asks all replicas for their objects.
+
+import { FEED_VERSIONS_RELEASE } from '../../../base/release.ts';
+import { decodeObject } from '../../../dynamo/causality/object-format.ts';
+import { EMPTY_OBJECT, isBehind } from '../../../dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { mergeCopies } from '../../../dynamo/protocol/keyspace.ts';
+import type { FeedRequest, ReplicaState } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { ChangedKey } from './change-listing.ts';
+import { OBJECTS_BYTES } from './feed-member.ts';
+import type { Participants } from './participants.ts';
+
+/** The read of one key. */
+export interface KeyRead {
+  readonly changed: ChangedKey;
+  readonly holders: readonly MemberIndex[];
+  readonly copies: Map<MemberIndex, ReplicaState>;
+  /** The only member that is asked for the whole object. If undefined, all members are. */
+  supplier: MemberIndex | undefined;
+  merged: StoredObject;
+  /** The members that are known to have `merged`. */
+  readonly current: Set<MemberIndex>;
+}
+
+export interface ReadOptions {
+  /** Whether the bytes that a single supplier saves are worth the risk of a second round. */
+  readonly isBulk: boolean;
+}
+
+/**
+ * Returns the reads of the first keys: at least one, and about a megabyte. Rejects with NO_ANSWER.
+ */
+export async function readMerged(
+  participants: Participants,
+  keys: readonly ChangedKey[],
+  { isBulk }: ReadOptions,
+): Promise<KeyRead[]> {
+  const { map, view } = participants.context;
+  const keyspace = view.keyspace(participants.scope.keyspace);
+  const hasSuppliers = isBulk && map.hasRelease(FEED_VERSIONS_RELEASE);
+  participants.checkEpoch();
+  const all = keys.map((changed): KeyRead => {
+    const holders = view.holders(keyspace, changed.slot);
+    return {
+      changed,
+      holders,
+      copies: new Map(),
+      supplier: hasSuppliers ? chooseSupplier(participants, holders, changed) : undefined,
+      merged: EMPTY_OBJECT,
+      current: new Set(),
+    };
+  });
+  const reads = await fetchObjects(participants, all);
+  participants.checkEpoch();
+  for (const read of reads) merge(participants, read);
+  return reads;
+}
+
+/** Whether a majority of the key's replicas has sent copies that lack no acknowledged write. */
+export function hasCompleteMajority(participants: Participants, read: KeyRead): boolean {
+  return participants.hasMajority(read.changed.slot, (member) => isComplete(read, member));
+}
+
+function isComplete({ copies }: KeyRead, member: MemberIndex): boolean {
+  return copies.get(member)?.isComplete === true;
+}
+
+/** The holders are asked, and the other members that have reported a change. */
+function isSource({ changed, holders }: KeyRead, member: MemberIndex): boolean {
+  return holders.includes(member) || changed.reporters.includes(member);
+}
+
+/** Prefers this node, and otherwise spreads the slots over the holders. */
+function chooseSupplier(
+  participants: Participants,
+  holders: readonly MemberIndex[],
+  { slot }: ChangedKey,
+): MemberIndex | undefined {
+  const { self } = participants.context.view;
+  if (holders.includes(self) && participants.isPrompt(self)) return self;
+  const prompt = holders.filter((member) => participants.isPrompt(member));
+  return prompt[slot % prompt.length];
+}
+
+/** Returns the first reads, with a whole object in each copy. */
+async function fetchObjects(participants: Participants, all: readonly KeyRead[]) {
+  const reads = await fetchCopies(participants, all);
+  const disputed = reads.filter((read) => !completeVersions(read));
+  if (disputed.length === 0) return reads;
+  participants.checkEpoch();
+  for (const read of disputed) {
+    read.supplier = undefined;
+    read.copies.clear();
+  }
+  const { length } = await fetchCopies(participants, disputed);
+  const firstUnread = disputed[length];
+  return firstUnread === undefined ? reads : reads.slice(0, reads.indexOf(firstUnread));
+}
+
+/** Replaces the versions with the supplier's object. Returns false unless it has all of them. */
+function completeVersions({ copies, supplier }: KeyRead): boolean {
+  if (supplier === undefined) return true;
+  const object = copies.get(supplier)?.object;
+  if (object === undefined) return false;
+  for (const [member, { object: version, isComplete }] of copies) {
+    if (member === supplier) continue;
+    // A version is the beginning of its object, and no version is the beginning of another.
+    if (version.compare(object, 0, Math.min(version.length, object.length)) !== 0) return false;
+    copies.set(member, { object, isComplete });
+  }
+  return true;
+}
+
+/** Returns the first reads, with their copies. */
+async function fetchCopies(participants: Participants, all: readonly KeyRead[]) {
+  const asked = new Map<MemberIndex, readonly KeyRead[]>();
+  /** The index of the first key that a reply had no room for. */
+  let end = all.length;
+  await participants.askAll({
+    expected: 'feed-states',
+    createRequest: (member) => {
+      const reads = all.filter((read) => isSource(read, member));
+      asked.set(member, reads);
+      return reads.length === 0 ? undefined : createRequest(participants, reads, member);
+    },
+    takeReply: (member, { states }) => {
+      const reads = asked.get(member) as readonly KeyRead[];
+      for (const [index, state] of states.entries()) reads[index]?.copies.set(member, state);
+      const firstUnread = reads[states.length];
+      if (firstUnread !== undefined) end = Math.min(end, all.indexOf(firstUnread));
+    },
+    isEnough: () => takeFirst(all, end).every((read) => hasCompleteMajority(participants, read)),
+  });
+  return takeFirst(all, end);
+}
+
+function createRequest(
+  { scope }: Participants,
+  reads: readonly KeyRead[],
+  member: MemberIndex,
+): FeedRequest {
+  const needsValue = ({ supplier }: KeyRead) => supplier === undefined || supplier === member;
+  if (reads.every(needsValue)) {
+    return { ...scope, kind: 'feed-read', keys: reads.map(({ changed }) => changed) };
+  }
+  const keys = reads.map((read) => {
+    const { slot, key } = read.changed;
+    return { slot, key, needsValue: needsValue(read) };
+  });
+  return { ...scope, kind: 'feed-read-versions', keys };
+}
+
+/** Returns the reads before `end`, but so few that their objects can be written back at once. */
+function takeFirst(all: readonly KeyRead[], end: number): KeyRead[] {
+  let count = 0;
+  for (let bytes = 0; count < end && bytes < OBJECTS_BYTES; count++) {
+    let largest = 0;
+    for (const { object } of all[count]!.copies.values())
+      largest = Math.max(largest, object.length);
+    bytes += largest;
+  }
+  return all.slice(0, count);
+}
+
+function merge(participants: Participants, read: KeyRead): void {
+  const { changed, copies } = read;
+  if (!participants.hasReadQuorum(changed.slot, copies, (member) => isComplete(read, member)))
+    throw participants.noMajority(changed.slot);
+  const keyspace = participants.context.view.keyspace(participants.scope.keyspace);
+  const distinct: { bytes: Buffer; copy: StoredObject; members: MemberIndex[] }[] = [];
+  for (const [member, { object }] of copies) {
+    const same = distinct.find(({ bytes }) => bytes.equals(object));
+    if (same !== undefined) same.members.push(member);
+    else distinct.push({ bytes: object, copy: decodeObject(object), members: [member] });
+  }
+  for (const { copy } of distinct) read.merged = mergeCopies(keyspace, read.merged, copy);
+  for (const { copy, members } of distinct) {
+    if (!isBehind(copy, read.merged)) for (const member of members) read.current.add(member);
+  }
+}

@@ -1,0 +1,89 @@
+// Reads whole collections without their leaders, so that one slow node delays no urgent reader. All
+// collections of a batch share one round for each level of their trees.
+//
+// A head that a majority has is committed, so a later read of a majority finds no page that is
+// older than the head. Every change of a collection writes its head last. So a page belongs to the
+// head unless it was written at a later position of the log.
+//
+// Replicas keep no old pages. A collection that has changed since its head was read is therefore
+// left to its leader, which can freeze it (key-events.ts).
+
+import { LOG, positionIn } from '../../../dynamo/causality/position.ts';
+import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
+import { type Chunk, TOKEN_COUNT } from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import { pageKey } from '../../../dynamo/protocol/page-keys.ts';
+import { bytesOfPage, idOf } from '../../../log/leader/pages/anchor.ts';
+import { decodeEnvelope } from '../../../parts/datatypes/envelope.ts';
+import { pagesOfHead } from '../../../parts/datatypes/head.ts';
+import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
+import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
+import type { ChangedKey } from './change-listing.ts';
+import { hasCompleteMajority, type KeyRead, type ReadOptions, readMerged } from './merged-read.ts';
+import type { Participants } from './participants.ts';
+
+/** This many pages of the usual size fill one reply. */
+const PAGES_PER_ROUND = 1_000;
+
+export interface PagedHead extends Pick<ChangedKey, 'slot'> {
+  readonly head: Sibling;
+}
+
+interface WantedPage extends ChangedKey {
+  readonly collection: PagedHead;
+  readonly number: PageNumber;
+}
+
+/** Returns all pages of the collections that need no leader. Rejects with NO_ANSWER. */
+export async function readPagesOfReplicas<Head extends PagedHead>(
+  participants: Participants,
+  collections: readonly Head[],
+  options: ReadOptions,
+): Promise<ReadonlyMap<Head, Chunk['pages']>> {
+  const readable = collections.filter(({ head }) => !mayBeFlushed(participants, head));
+  const found = new Map<PagedHead, Chunk['pages'][number][]>(readable.map((each) => [each, []]));
+  let unread = readable.flatMap((each) => {
+    return namePages(each, pagesOfHead(decodeEnvelope(each.head.value).head));
+  });
+  while (unread.length > 0) {
+    const reads = await readMerged(participants, unread.slice(0, PAGES_PER_ROUND), options);
+    const children = reads.flatMap((read, index) => {
+      const { collection, number } = unread[index] as WantedPage;
+      const bytes = findPageOf(participants, collection.head, read);
+      if (bytes === undefined) {
+        found.delete(collection);
+        return [];
+      }
+      found.get(collection)?.push([number, bytes]);
+      return namePages(collection, childPagesOf(bytes));
+    });
+    unread = [...unread.slice(reads.length), ...children].filter((page) => {
+      return found.has(page.collection);
+    });
+  }
+  return found as Map<Head, Chunk['pages'][number][]>;
+}
+
+function namePages(collection: PagedHead, numbers: readonly PageNumber[]): WantedPage[] {
+  if (numbers.length === 0) return [];
+  const { head, slot } = collection;
+  const id = idOf(head);
+  return numbers.map((number) => {
+    return { slot, key: pageKey({ slot, id, page: number }), reporters: [], collection, number };
+  });
+}
+
+/** Returns the bytes of a page, unless they may not belong to the head. */
+function findPageOf(participants: Participants, head: Sibling, read: KeyRead): Buffer | undefined {
+  const [page, ...others] = read.merged.siblings;
+  if (page === undefined || others.length > 0) return undefined;
+  // A page from outside the log was loaded with the first head of its collection.
+  const isLater =
+    page.dot.actor === LOG && (head.dot.actor !== LOG || page.dot.counter > head.dot.counter);
+  return isLater || !hasCompleteMajority(participants, read) ? undefined : bytesOfPage(read.merged);
+}
+
+/** Only the leader can tell whether such a head has outlived a flush (pages/flushed-heads.ts). */
+function mayBeFlushed({ context, scope }: Participants, head: Sibling): boolean {
+  const position = positionIn(context.watermarks.keyspaceWatermarkOf(scope.keyspace));
+  return position > 0 && idOf(head) <= Math.max(position, TOKEN_COUNT);
+}
