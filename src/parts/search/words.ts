@@ -25,6 +25,10 @@ const CHARACTER = /[\xc2-\xf4][\x80-\xbf]{1,3}|./gs;
 const WORD_BYTES = Uint8Array.from({ length: 256 }, (_, byte) =>
   Number(/[\w\x80-\xff]/.test(String.fromCharCode(byte))),
 );
+/** A word that has only these bytes is in its indexed form already, as most words are. */
+const PLAIN_BYTES = Uint8Array.from({ length: 256 }, (_, byte) =>
+  Number(/[a-z\d_]/.test(String.fromCharCode(byte))),
+);
 
 /** Returns the end of the word that begins at `from`, which is `from` if there is no word. */
 export function findWordEnd(text: string, from: number): number {
@@ -72,8 +76,13 @@ export function normalize(text: string, isCaseSensitive = false): string {
 /** Yields the normalized words of a text, including its stop words. */
 export function* splitWords(text: string): Generator<string, void, void> {
   for (let at = 0; at < text.length; at++) {
-    const end = findWordEnd(text, at);
-    if (end > at) yield normalize(removeEscapes(text.slice(at, end)));
+    let plainEnd = at;
+    while (plainEnd < text.length && PLAIN_BYTES[text.charCodeAt(plainEnd)] === 1) plainEnd += 1;
+    const end = findWordEnd(text, plainEnd);
+    if (end > at) {
+      const word = text.slice(at, end);
+      yield end === plainEnd && end - at <= TERM_BYTES_MAX ? word : normalize(removeEscapes(word));
+    }
     at = end;
   }
 }
