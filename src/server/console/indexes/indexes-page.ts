@@ -3,7 +3,7 @@
 
 import type { IndexCopy, IndexesResponse, IndexReport } from '../../api/indexes.ts';
 import { useUser } from '../shell/contexts.ts';
-import { compareNames, formatPercent, formatSize } from '../text/formatting.ts';
+import { compareNames, formatCount, formatPercent, formatSize } from '../text/formatting.ts';
 import {
   card,
   empty,
@@ -23,6 +23,8 @@ import { a, b, type Child, code, div, section, small, use } from '../ui/tags.ts'
 import { IndexQuery } from './index-query.ts';
 
 const POLL_MS = 3_000;
+
+type Figure = 'documents' | 'memoryBytes';
 
 /** In the order in which they decide the state of the whole index. */
 const STATES: Readonly<Record<IndexCopy['state'], readonly [string, Tone | 'neutral']>> = {
@@ -77,17 +79,26 @@ function renderList(indexes: readonly IndexReport[], chosen: IndexReport | undef
     const attributes = { href: addressOf(index), 'aria-current': index === chosen };
     return a(attributes, index === chosen ? b(name) : name);
   };
-  const findLargest = (figure: 'documents' | 'memoryBytes') => (index: IndexReport) => {
-    return Math.max(0, ...index.copies.map((copy) => copy[figure]));
+  /** The size of an index is unknown while no node holds it. */
+  const sizeColumn = (title: string, figure: Figure, format: (value: number) => string) => {
+    const findLargest = ({ copies }: IndexReport) =>
+      Math.max(0, ...copies.map((copy) => copy[figure]));
+    const cell = (index: IndexReport) =>
+      index.copies.some(isHeld) ? format(findLargest(index)) : '–';
+    return { ...numberColumn(title, findLargest), cell };
   };
   return table(indexes, [
     { title: 'Index', kind: 'data', cell: renderName, sortBy: ({ name }) => name },
     { title: 'Database', from: 'medium', cell: formatDatabase, sortBy: ({ database }) => database },
     { title: 'Prefixes', kind: 'data', from: 'medium', cell: renderPrefixes },
-    numberColumn('Documents', findLargest('documents')),
-    { ...numberColumn('Memory on a node', findLargest('memoryBytes'), formatSize), from: 'medium' },
+    sizeColumn('Documents', 'documents', formatCount),
+    { ...sizeColumn('Memory on a node', 'memoryBytes', formatSize), from: 'medium' },
     { title: 'State', cell: renderOverallState },
   ]);
+}
+
+function isHeld({ state }: IndexCopy): boolean {
+  return state === 'ready' || state === 'building';
 }
 
 function formatDatabase({ database, keyspace }: IndexReport): string {
@@ -157,7 +168,7 @@ function renderCopies({ copies }: IndexReport, { nodes }: IndexesResponse): Chil
       { title: 'State', cell: ({ state }) => pill(...STATES[state]) },
       numberColumn('Documents', ({ documents }) => documents),
       numberColumn('Memory', ({ memoryBytes }) => memoryBytes, formatSize),
-      nodes !== undefined && { title: 'All indexes', cell: renderUse },
+      nodes !== undefined && { title: 'All indexes', from: 'medium', cell: renderUse },
     ]),
   );
 }
