@@ -65,6 +65,9 @@ export async function prepareFaultRun(
 
   const report = (ownFindings: readonly string[], counts: Counts): Report => {
     const findings = [...ownFindings, ...history.violations, ...progress.findings()];
+    const { moves, wiped } = faults;
+    const evidence = { history, faults: faults.counts, wiped, moves: moves.counts };
+    coverage.addEvidence({ ...evidence, disks: new Map() });
     return {
       seed,
       hash: world.traceHash(),

@@ -33,6 +33,8 @@ const TRANSACTION = { chance: 0.4, keyCount: 3 };
 const WRITER_COUNT = 3;
 const READER_COUNT = 3;
 const THINK_MS_MAX = 120;
+/** Each change of an index starts a build on the nodes that hold it. */
+const INDEX_CHANGE_CHANCE = 0.05;
 const TTL_MS_MAX = 1_000;
 
 interface Write {
@@ -58,6 +60,7 @@ export class SearchWorkload {
   readonly #cluster: RedisCluster;
   readonly #random: SimRandom;
   readonly #writes = new Map<string, Set<Write>>();
+  #indexChangeCount = 0;
 
   constructor(cluster: RedisCluster) {
     this.#cluster = cluster;
@@ -81,6 +84,7 @@ export class SearchWorkload {
     await Promise.all([
       ...Array.from({ length: WRITER_COUNT }, () => repeat(() => this.#write())),
       ...Array.from({ length: READER_COUNT }, () => repeat(() => this.#query())),
+      repeat(() => this.#changeIndexes()),
     ]);
   }
 
@@ -122,6 +126,18 @@ export class SearchWorkload {
       write.acknowledgedMs = this.#cluster.world.nowMs;
       this.counts.acknowledged += 1;
     }
+  }
+
+  /** Adds a field to the index, or builds and drops a second index. No reply may differ for it. */
+  async #changeIndexes(): Promise<void> {
+    if (!this.#random.chance(INDEX_CHANGE_CHANCE)) return;
+    const name = `added${++this.#indexChangeCount}`;
+    if (this.#random.chance(0.5)) {
+      await this.#send(['FT.ALTER', 'colors', 'SCHEMA', 'ADD', name, 'TAG']);
+      return;
+    }
+    const reply = await this.#send(CREATE.with(1, name), ['FT.SEARCH', name, '*']);
+    if (outcomeOf(reply) === 'ok') await this.#send(['FT.DROPINDEX', name]);
   }
 
   /** Adds a write to the model, and returns it with its command. */
