@@ -65,6 +65,8 @@ export interface Term extends Postings {
   readonly dictionary: Dictionary<Term>;
   /** Defined for a word that differs from its stem. */
   readonly stem: Stem | undefined;
+  /** Shows a repeated word without a read of `documents`, which would miss the CPU's cache. */
+  lastAddition: number;
 }
 
 export interface Stem {
@@ -106,6 +108,7 @@ export class DocumentStore {
   #oldestRetired: Document | undefined;
   readonly #awaitingCompaction = new Set<Postings>();
   #version = 0;
+  #additionCount = 0;
   #totalLength = 0;
   #postingCount = 0;
   #objectBytes = 0;
@@ -223,6 +226,7 @@ export class DocumentStore {
       retiredAt: NEVER,
       references: 0,
     };
+    const addition = ++this.#additionCount;
     const termIds = this.#dictionaries.map(() => 0);
     const stems = new Set<Stem>();
     for (const field of this.definition.fields) {
@@ -237,7 +241,8 @@ export class DocumentStore {
         if (token === null) termIds.push(GAP_ID);
         else {
           const term = this.#intern(this.getDictionary(field), token);
-          if (term.documents.at(-1) !== document) this.#post(term, document);
+          if (term.lastAddition !== addition) this.#post(term, document);
+          term.lastAddition = addition;
           if (term.stem !== undefined) stems.add(term.stem);
           termIds.push(term.id);
           document.length += weight;
@@ -295,6 +300,7 @@ export class DocumentStore {
       value,
       dictionary,
       stem: dictionary === this.words ? this.#internStem(value as string) : undefined,
+      lastAddition: 0,
     };
     term.stem?.words.push(term);
     this.#terms[term.id] = term;

@@ -17,7 +17,7 @@ export const FOOTPRINTS = {
   /** The object and its boxed numbers, which remain as a shell when the document is reclaimed. */
   document: 176,
   /** The object, its array of documents, and its places in a dictionary. */
-  term: 72 + ARRAY_BYTES + MAP_ENTRY_BYTES + 12,
+  term: 80 + ARRAY_BYTES + MAP_ENTRY_BYTES + 12,
   stem: 48 + ARRAY_BYTES + 17 * SLOT_BYTES + MAP_ENTRY_BYTES,
   keptBitmap: 72 + VECTOR_BYTES + MAP_ENTRY_BYTES,
   column: 48 + ARRAY_BYTES + 16 * SLOT_BYTES + MAP_ENTRY_BYTES,
