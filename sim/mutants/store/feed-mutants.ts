@@ -18,7 +18,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'the feed lists changes without waiting for marked keys',
     file: 'src/cluster/node/feed/feed-member.ts',
-    text: 'await marks.listUnappliedKeys(request.keyspace, { sender })',
+    text: 'await marks.listUnappliedKeys(request.keyspace, { sender }, isWanted)',
     becomes: '[]',
   },
   {

@@ -248,12 +248,12 @@ function isBackup({ database }: Registration): boolean {
   return database === undefined;
 }
 
-/** The consumers of indexes need no limit, because a member has at most one for each database. */
 /** Counts the consumers to which READERS_MAX applies. */
 export function countReaders(consumers: readonly ConsumerRecord[]): number {
   return consumers.filter(isReader).length;
 }
 
+/** The consumers of indexes need no limit, because a member has at most one for each database. */
 function isReader(registration: Registration): boolean {
   return !isBackup(registration) && !registration.isOfIndexes;
 }

@@ -5,8 +5,8 @@
 // the sender. They are not read during a flush, which drops keys without a removal.
 //
 // A logged write may be acknowledged before this node has applied it (replica/key-marks.ts). So its
-// keys are listed as changed, and their read waits. An open intent therefore holds up only the
-// consumers that read one of its keys.
+// keys are listed as changed, and their read waits. An open intent or a slow leader therefore
+// holds up only the consumers that read one of the written keys.
 
 import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
@@ -34,6 +34,7 @@ import type {
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import type { FeedContext } from './feed-context.ts';
 import { listChangedKeys, listRemovedKeys } from './local-changes.ts';
+import { PrefixSet } from './prefix-set.ts';
 import type { Retention } from './retention.ts';
 
 /** A reply takes no further object once it has this size. */
@@ -100,7 +101,9 @@ export class FeedMember {
 
   async #list(request: ChangeRange, sender: MemberIndex | undefined): Promise<FeedReply> {
     const { marks } = this.#context.replica;
-    const unapplied = await marks.listUnappliedKeys(request.keyspace, { sender });
+    const prefixes = PrefixSet.ofBuffers(request.prefixes);
+    const isWanted = ({ key }: KeyAt) => prefixes.covers(key.toString('latin1'));
+    const unapplied = await marks.listUnappliedKeys(request.keyspace, { sender }, isWanted);
     return await this.#admit(() => this.#listChanges(request, unapplied));
   }
 

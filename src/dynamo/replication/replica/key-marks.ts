@@ -228,10 +228,17 @@ export class KeyMarks {
   /**
    * Waits for the entries of a keyspace, but for no intent. Returns the keys whose copies may still
    * lack a write that was acknowledged before the call, so that the caller can wait for only the
-   * keys that it needs. Pages are left out. Rejects with NO_ANSWER.
+   * keys that it needs. Pages are left out, and so are the entries and intents without a key that
+   * passes `isWanted`. Rejects with NO_ANSWER.
    */
-  async listUnappliedKeys(keyspace: KeyspaceNumber, options: WaitOptions): Promise<KeyAt[]> {
-    const marks = this.#marksIn(keyspace);
+  async listUnappliedKeys(
+    keyspace: KeyspaceNumber,
+    options: WaitOptions,
+    isWanted?: (at: KeyAt) => boolean,
+  ): Promise<KeyAt[]> {
+    const marks = this.#marksIn(keyspace).filter((mark) => {
+      return isWanted === undefined || listClientKeys(mark).some(isWanted);
+    });
     const entries = marks.filter((mark) => !isIntent(mark));
     await this.#wait(entries, options);
     return marks.filter((mark) => this.#marks.has(mark)).flatMap(listClientKeys);

@@ -6,6 +6,7 @@ import { FEED_PREFIXES_RELEASE } from '../../../../../src/base/release.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
 import type { FeedRequest } from '../../../../../src/dynamo/protocol/messages/feed-messages.ts';
 import { REQUEST_MS } from '../../../../cluster/cluster.ts';
+import { loseRequests } from '../../../../cluster/led-group.ts';
 import {
   beginSearch,
   holdRequests,
@@ -118,6 +119,28 @@ for (const slow of ['n1', 'n2', 'n3']) {
     ok(hold.count > 0);
     equal(counts[10], hold.count, 'requests do not pile up');
     ok(world.nowMs < endMs, 'no request has timed out');
+  });
+}
+
+for (const key of ['other', 'doc:3']) {
+  test(`a query waits for the commit of ${key} only if its index covers that key`, async () => {
+    const { scenario, cluster, world, find } = await beginSearch();
+    for (const name of cluster.names) await find(name);
+    await world.runFor(100);
+    let leader: string | undefined;
+    loseRequests(world, (request, from) => {
+      if (request.kind !== 'log-append') return false;
+      if (request.entries.length > 0) leader ??= from;
+      return from === leader && request.entries.length === 0;
+    });
+    equal(await scenario.send('n1', 'HSET', key, 'color', 'red'), 1);
+    world.node(leader as string).pause();
+    const follower = cluster.names.find((name) => name !== leader) as string;
+    const isCovered = key.startsWith('doc:');
+    const fromMs = world.nowMs;
+    deepEqual(await find(follower, '@color:{red}'), isCovered ? ['doc:1', key] : ['doc:1']);
+    // Only a new leader can tell the followers of the commit.
+    equal(world.nowMs - fromMs > 50, isCovered);
   });
 }
 
