@@ -7,6 +7,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import {
   expectInternalError,
   watchLog,
@@ -203,8 +204,15 @@ test('a short body may arrive byte by byte, but a long body may not', async () =
   const head = 'POST /redis/set/bytewise HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer any\r\n';
   const send = async (count: number) => {
     const chunked = 'Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n';
-    const socket = await sendRaw(`${head}${chunked}${'1\r\nx\r\n'.repeat(count)}0\r\n\r\n`);
-    await new Promise((resolve) => socket.on('close', resolve).resume());
+    const socket = (await sendRaw(head + chunked)).setNoDelay();
+    const closed = new Promise((resolve) => socket.on('close', resolve).resume());
+    // Node.js joins the chunks that it reads at once, so each chunk gets a turn of the event loop.
+    for (let sent = 0; sent < count && socket.writable; sent++) {
+      socket.write('1\r\nx\r\n');
+      await setImmediate();
+    }
+    if (socket.writable) socket.write('0\r\n\r\n');
+    await closed;
   };
   await send(1_000);
   await send(2 * FREE_CHUNKS);
