@@ -85,13 +85,13 @@ const namedFiles = {
   },
 };
 
-/** A plugin that removes the whitespace from the script of the console, which browsers download. */
+/** A plugin that shortens the script of the console. It keeps the names, for stack traces. */
 const compactConsole = {
   name: 'compact-console',
   generateBundle(_, files) {
     const file = files['console.js'];
     if (file === undefined) return;
-    file.code = minifySync(file.fileName, file.code, { compress: false, mangle: false }).code;
+    file.code = minifySync(file.fileName, file.code, { compress: true, mangle: false }).code;
   },
 };
 

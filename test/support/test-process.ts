@@ -5,8 +5,8 @@
 //
 //   KVORUM_PROPERTY_SEED=random npm test -- src/dynamo/membership     or a number, to repeat a run
 
-import hooks, { type HookCallbacks } from 'node:async_hooks';
-import type { TestContext } from 'node:test';
+import { createHook } from 'node:async_hooks';
+import { afterEach, mock, type TestContext } from 'node:test';
 import * as fc from 'fast-check';
 import { releaseFinishedTests, trackTest } from './finished-tests.ts';
 import { checkInternalErrors, watchChildProcesses } from './internal-errors/internal-errors.ts';
@@ -21,22 +21,13 @@ if (wanted !== 'random') {
   fc.configureGlobal({ seed });
 }
 
-// node:test tracks every promise and callback only to attribute uncaught errors to a test, which
-// makes `await` fifty times slower. This hook tracks only the tests themselves. node:test reads
-// createHook when it is loaded, so no module that this file imports may import it.
-const { createHook } = hooks;
-hooks.createHook = ({ init }: HookCallbacks) => {
-  return createHook({
-    init(asyncId, type, triggerAsyncId, resource) {
-      if (type !== 'Test') return;
-      trackTest(resource);
-      init?.(asyncId, type, triggerAsyncId, resource);
-    },
-    trackPromises: false,
-  });
-};
-const { afterEach, mock } = process.getBuiltinModule('node:test');
-hooks.createHook = createHook;
+// Tracking promises too would make `await` fifty times slower.
+createHook({
+  init(_asyncId, type, _triggerAsyncId, resource) {
+    if (type === 'Test') trackTest(resource);
+  },
+  trackPromises: false,
+}).enable();
 
 restoreMocksInReverse(mock);
 afterEach(releaseFinishedTests);

@@ -16,7 +16,7 @@ test('a rule that denies a Redis command also denies its KV equivalent', () => {
   equal(denied('+@read +@write +@connection +info -@string'), 'kv.get kv.put kv.explain');
   equal(denied('+@all -@keyspace'), 'kv.del kv.keyspaces kv.scan');
   equal(
-    denied('+@all -get -set -del -scan -dbsize -hello -info'),
+    denied('+@all -get -set -del -scan -dbsize -hello -info -ft.info'),
     own.join(' '),
     'each has an equivalent',
   );
