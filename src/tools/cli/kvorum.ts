@@ -4,7 +4,7 @@
 import { enableCompileCache } from 'node:module';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
-import { badOption, KvorumError } from '../../base/errors.ts';
+import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import { KVORUM_VERSION } from '../../base/versions.ts';
 import { adviseOnRedisSetting } from '../config/redis-settings.ts';
 import { PACKAGE_ROOT } from '../package-root.ts';
@@ -97,8 +97,10 @@ async function usageError(error: CommanderError): Promise<Error> {
 }
 
 async function commandError(error: unknown): Promise<unknown> {
-  const { adaptError } = await import('./terminal/command-errors.ts');
   const { hasManyWrites = false } = COMMANDS.find(({ name }) => name === process.argv[2]) ?? {};
+  // A node that fails loads no module, because its installation may have been replaced by then.
+  if (!hasManyWrites && !hasCode(error, 'LOGIN_REFUSED')) return error;
+  const { adaptError } = await import('./terminal/command-errors.ts');
   return adaptError(error, { hasManyWrites, environment: process.env });
 }
 
