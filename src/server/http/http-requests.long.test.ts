@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
   expectInternalError,
   watchLog,
@@ -209,7 +209,7 @@ test('a short body may arrive byte by byte, but a long body may not', async () =
     // Node.js joins the chunks that it reads at once, so each chunk gets a turn of the event loop.
     for (let sent = 0; sent < count && socket.writable; sent++) {
       socket.write('1\r\nx\r\n');
-      await setImmediate();
+      await nextTurn();
     }
     if (socket.writable) socket.write('0\r\n\r\n');
     await closed;
