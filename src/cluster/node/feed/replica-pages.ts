@@ -13,7 +13,7 @@ import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
 import { type Chunk, TOKEN_COUNT } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { pageKey } from '../../../dynamo/protocol/page-keys.ts';
 import { bytesOfPage, idOf } from '../../../log/leader/pages/anchor.ts';
-import { decodeEnvelope } from '../../../parts/datatypes/envelope.ts';
+import { decodeEnvelope, sizeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { pagesOfHead } from '../../../parts/datatypes/head.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
@@ -23,6 +23,8 @@ import type { Participants } from './participants.ts';
 
 /** This many pages of the usual size fill one reply. */
 const PAGES_PER_ROUND = 1_000;
+/** Sending this many bytes from two further replicas takes longer than a second round. */
+const BULK_BYTES = 256 * 1024;
 
 export interface PagedHead extends Pick<ChangedKey, 'slot'> {
   readonly head: Sibling;
@@ -37,9 +39,11 @@ interface WantedPage extends ChangedKey {
 export async function readPagesOfReplicas<Head extends PagedHead>(
   participants: Participants,
   collections: readonly Head[],
-  options: ReadOptions,
+  { isBulk }: ReadOptions,
 ): Promise<ReadonlyMap<Head, Chunk['pages']>> {
   const readable = collections.filter(({ head }) => !mayBeFlushed(participants, head));
+  const totalBytes = readable.reduce((sum, { head }) => sum + sizeOfValue(head), 0);
+  const options = { isBulk: isBulk || totalBytes >= BULK_BYTES };
   const found = new Map<PagedHead, Chunk['pages'][number][]>(readable.map((each) => [each, []]));
   let unread = readable.flatMap((each) => {
     return namePages(each, pagesOfHead(decodeEnvelope(each.head.value).head));

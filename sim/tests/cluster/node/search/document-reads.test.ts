@@ -124,6 +124,16 @@ for (const paused of ['n1', 'n3']) {
   });
 }
 
+test('only one replica sends the pages of a large result', async (t) => {
+  const { scenario, cluster, world, nodeOf, fill, find } = await beginSearch();
+  await fill(4, 100_000);
+  await find('n2');
+  await world.runFor(100);
+  const sent = countValues(t, cluster.names.map(nodeOf));
+  const reply = (await scenario.send('n2', 'FT.SEARCH', 'docs', '@color:{green}')) as Value[];
+  deepEqual([reply.length, ...sent.map(({ values }) => values)], [9, 0, 4, 0]);
+});
+
 test('no kind of write makes the read of a large document need its leader', async (t) => {
   const { scenario, nodeOf, find } = await beginSearch(6);
   await find('n2');
