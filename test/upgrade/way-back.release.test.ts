@@ -95,7 +95,7 @@ for (const [name, layout] of Object.entries(LAYOUTS)) {
       const verdict = await verifyThrough(first.port, keys);
       deepEqual(verdict, { right: keys.count, wrong: 0, missing: 0, unanswered: 0, examples: [] });
       const url = `${first.url}/${IMPORTED_DATABASE}`;
-      equal((await runKvorum(['get', 'imported', '--url', url], { program })).stdout, 'loaded');
+      equal((await runKvorum(['get', 'imported', '--url', url], { program })).stdout, 'loaded\n');
       for (const node of cluster.nodes) doesNotMatch(node.log, /"level":"(error|fatal)"|damage/);
     });
     await t.test('one command finishes the next upgrade', async () => {

@@ -51,7 +51,8 @@ function findOpenUpgrade(map: ClusterMap): HealthCondition[] {
   const holders = present.filter((member) => releases.isHolding(member));
   if (earlier.length === 0 && holders.length === 0) return [];
   const listMachines = (members: readonly MemberIndex[]) => {
-    return formatNames([...new Set(members.map((member) => machineOf(map.nameOf(member))))]);
+    const machines = new Set(members.map((member) => machineOf(map.nameOf(member))));
+    return formatNames([...machines].sort());
   };
   const name = formatRelease(releases.own);
   const state = holders.length > 0 ? `is held open by ${listMachines(holders)}` : 'is under way';

@@ -2,7 +2,7 @@
 // slots and loses power. Its counts, digests, look-ups and scans must agree at all times, and no
 // write may be lost.
 
-import { deepEqual, ok } from 'node:assert/strict';
+import { deepEqual, fail, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { TINY_STORAGE } from '../../../../sim/cluster/cluster.ts';
 import type { SimRandom } from '../../../../sim/world/sim-random.ts';
@@ -18,6 +18,7 @@ import type { Slot } from '../../../base/ids.ts';
 
 const SEEDS = timesOf(60);
 const KEYS = 150;
+const COMPARISONS_MAX = 3;
 
 function nameOf(n: number): string {
   return n % 3 === 0 ? `{tag}-${n}` : `key-${n}`;
@@ -45,6 +46,15 @@ async function giveHistory(scenario: TransferScenario, random: SimRandom): Promi
     if (random.chance(0.5)) await scenario.flush(receiver);
     await world.runFor(random.between(0, 20));
   }
+}
+
+/** A comparison leaves the keys for which the tiny memtables have no room to the next comparison. */
+async function repair({ receiver, world }: TransferScenario): Promise<void> {
+  const scope = { ...WHOLE_KEYSPACE, keyspace: KEYSPACE, member: 1 };
+  for (let runs = 0; runs < COMPARISONS_MAX; runs++) {
+    if ((await world.settle(receiver.comparison.run(scope)))?.outOfSync.size === 0) return;
+  }
+  fail(`slots are out of sync after ${COMPARISONS_MAX} comparisons`);
 }
 
 async function play(seed: number): Promise<number> {
@@ -84,7 +94,7 @@ async function play(seed: number): Promise<number> {
     await scenario.contents(scenario.receiver);
   }
   const { receiver } = scenario;
-  await world.settle(receiver.comparison.run({ ...WHOLE_KEYSPACE, keyspace: KEYSPACE, member: 1 }));
+  await repair(scenario);
   const contents = await scenario.contents(receiver);
   deepEqual(contents, await scenario.contents(sender));
   for (const [n, counter] of counters) {

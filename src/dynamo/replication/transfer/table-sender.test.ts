@@ -36,15 +36,16 @@ async function openBusySender() {
   return { declareDown, orderTable, readTable, respond, world };
 }
 
-test('a table has a prefix index only if the whole cluster can read it', async (t) => {
-  const scenario = await TransferScenario.open();
+test('a table has a prefix index only if the whole cluster can read it', async () => {
+  let release = 6;
+  const scenario = await TransferScenario.open({ needsEarlierFormat: () => release === 6 });
   const { receiver, sender, world } = scenario;
   await scenario.putMany(sender, 'key', 100, { bytes: 100 });
   await scenario.flush(sender);
   const tables = new TableSender(sender.context);
   const { order } = receiver.engine.transfers.receive(WHOLE_KEYSPACE);
   for (const [id, recorded] of [6, 7].entries()) {
-    t.mock.method(sender.context.view, 'hasRelease', (release: number) => release <= recorded);
+    release = recorded;
     const request = { id, range: WHOLE_KEYSPACE, order, watermarks: [] };
     const files = await world.settle(tables.respond({ kind: 'transfer-write', ...request }, 3));
     ok(files.kind === 'transfer-written');
