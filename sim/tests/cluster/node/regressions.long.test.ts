@@ -21,7 +21,8 @@ async function startWithCorruptTables(keys: readonly Buffer[]) {
   await world.settle(cluster.stop('n1'));
   const { directory } = world.node('n1');
   for (const name of directory.names().filter((each) => each.startsWith('table-'))) {
-    directory.flipBit(name, 30);
+    // So small a table may begin with its prefix index, whose damage costs no key.
+    directory.flipBit(name, Math.floor((directory.bytesOf(name) as Buffer).length / 3));
   }
   await world.settle(cluster.start('n1'));
   return setting;

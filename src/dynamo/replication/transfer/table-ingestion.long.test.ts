@@ -48,7 +48,7 @@ async function giveHistory(scenario: TransferScenario, random: SimRandom): Promi
   }
 }
 
-/** A comparison leaves the keys for which the tiny memtables have no room to the next comparison. */
+/** Keys for which the tiny memtables have no room are left to the next comparison. */
 async function repair({ receiver, world }: TransferScenario): Promise<void> {
   const scope = { ...WHOLE_KEYSPACE, keyspace: KEYSPACE, member: 1 };
   for (let runs = 0; runs < COMPARISONS_MAX; runs++) {

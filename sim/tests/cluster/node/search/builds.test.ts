@@ -117,6 +117,10 @@ test('a query is refused if its index lags while writes arrive, and waits otherw
   const query = async () => replies.push(await cluster.connect('n2').send(...queryOf('*')));
   void query();
   await world.runFor(10_000);
+  for (let count = 0; count < 100; count++) {
+    await scenario.send('n1', 'HSET', 'uncovered', 'size', count);
+    await world.runFor(100);
+  }
   equal(replies.length, 0);
   for (let count = 0; count < 50; count++) {
     await scenario.send('n1', 'HSET', 'doc:1', 'size', count);
