@@ -76,8 +76,14 @@ function isStable({ topology }: Node): boolean {
   return topology.placement.moving === undefined && topology.slotCounts.every((count) => count > 0);
 }
 
+/** A small table may begin with its prefix index, which a compaction replaces unread. */
+function offsetInData(size: number): number {
+  return Math.floor(size / 3);
+}
+
 const CORRUPTIONS: [what: string, prefix: string, offset: (size: number) => number][] = [
   ['first blocks of tables', 'table-', () => 30],
+  ['data blocks of tables', 'table-', offsetInData],
   ['ends of tables', 'table-', (size) => size - 5],
   ['value files', 'values-', (size) => size - 5],
 ];
@@ -102,7 +108,7 @@ test('nothing is dropped while no other replica of the corrupt data is up', asyn
   const scenario = await new Scenario(2).begin();
   await scenario.world.settle(scenario.cluster.stop('n1'));
   await scenario.world.settle(scenario.cluster.stop('n3'));
-  scenario.flipBits('table-', () => 30);
+  scenario.flipBits('table-', offsetInData);
   await scenario.world.runFor(20_000);
   const { damagedSlotsDropped, engine } = scenario.victim.metrics();
   assert.ok(damagedSlotsDropped === 0 || engine.damaged.length > 0);
@@ -125,7 +131,7 @@ test('a node whose tables were corrupted while down starts and is repaired', asy
 test('a corrupt slot is repaired even if other nodes have newer versions', async () => {
   const scenario = await new Scenario(4).begin();
   const [key] = KEYS as [string, ...string[]];
-  assert.ok(scenario.flipBits('table-', () => 30).length > 0);
+  assert.ok(scenario.flipBits('table-', offsetInData).length > 0);
   const change = { kind: 'put', value: Buffer.from('newer'), expiresAt: 0 } as const;
   const write = scenario.node('n1').write({ keyspace: LATEST, key: Buffer.from(key), change });
   assert.equal((await scenario.world.settle(write, 5_000)).kind, 'ok');
@@ -148,7 +154,7 @@ test('a corrupt node and the receiver of its slots do not wait for each other', 
     const write = scenario.node('n1').write({ keyspace: LATEST, key: Buffer.from(key), change });
     assert.equal((await world.settle(write, 5_000)).kind, 'ok');
   }
-  assert.ok(scenario.flipBits('table-', () => 30).length > 0);
+  assert.ok(scenario.flipBits('table-', offsetInData).length > 0);
   world.network.healAll();
   await scenario.waitForRepair();
   await world.runUntil(() => cluster.running().every(isStable), 120_000);
@@ -167,7 +173,7 @@ test('a node that dropped slots continues as a new actor', async () => {
   };
   const before = await actorOfWrite();
   await scenario.world.runFor(2_000);
-  assert.ok(scenario.flipBits('table-', () => 30).length > 0);
+  assert.ok(scenario.flipBits('table-', offsetInData).length > 0);
   await scenario.waitForRepair();
   assert.notEqual(await actorOfWrite(), before);
 });
