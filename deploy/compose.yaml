@@ -2,7 +2,7 @@
 # this file, and npm would delete them when it updates an installed package. So use a checkout, or
 # unpack the package into a private directory:
 #
-#   mkdir -m 700 kvorum && tar -xzf kvorum-0.6.0.tgz -C kvorum --strip-components=1 && cd kvorum
+#   mkdir -m 700 kvorum && tar -xzf kvorum-0.7.0.tgz -C kvorum --strip-components=1 && cd kvorum
 #   openssl rand -hex 32 > deploy/cluster.secret
 #   openssl rand -hex 32 > deploy/password.secret
 #   chmod 644 deploy/*.secret      # the containers read them as uid 1000

@@ -5,4 +5,4 @@
  */
 export const REDIS_VERSION = '7.4.0';
 /** The Kvorum version. It must equal the version in package.json; a test compares them. */
-export const KVORUM_VERSION = '0.6.0';
+export const KVORUM_VERSION = '0.7.0';

@@ -31,8 +31,8 @@ Examples:
   $ kvorum status
   Cluster 554aac8ab1cb, epoch 1, as n1 sees it
   Node  State         Address         Release    Keys  Data on disk  Busy  Slots held
-  n1    up            127.0.0.1:7001  0.6.0    10,014        2.1 MB   34%      100.0%
-  n2    up            127.0.0.1:7002  0.6.0    10,014        2.1 MB   31%      100.0%
+  n1    up            127.0.0.1:7001  0.7.0    10,014        2.1 MB   34%      100.0%
+  n2    up            127.0.0.1:7002  0.7.0    10,014        2.1 MB   31%      100.0%
   n3    down for 3 s  127.0.0.1:7003  –             –             –     –           –
   Degraded: 2 of 3 nodes up, every slot is served
     n3 is down; n1 cannot reach n3 at 127.0.0.1:9003, because …
