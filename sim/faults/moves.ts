@@ -338,9 +338,9 @@ export class Moves {
   async #cancelDuringOutage(): Promise<void> {
     const { cluster, startLater, world } = this.#dependencies;
     const random = this.#outageRandom;
-    const { members, slotHolders } = cluster.topology;
+    const { members, slotOwners } = cluster.topology;
     // The newest member is usually a receiver.
-    const index = random.chance(0.5) ? Math.max(...slotHolders) : random.pick(slotHolders);
+    const index = random.chance(0.5) ? Math.max(...slotOwners) : random.pick(slotOwners);
     const name = members[index]?.name as string;
     if (cluster.node(name) === undefined) return;
     const isCrash = random.chance(0.5);

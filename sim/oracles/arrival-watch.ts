@@ -114,8 +114,8 @@ function isCancellation(before: PlacedTopology, after: PlacedTopology): boolean 
   return before.placement.moving?.isOriginal === true && moving !== undefined && !moving.isOriginal;
 }
 
-function hasSlots({ members, slotHolders }: PlacedTopology, node: string): boolean {
-  return slotHolders.some((member) => members[member]?.name === node);
+function hasSlots({ members, slotOwners }: PlacedTopology, node: string): boolean {
+  return slotOwners.some((member) => members[member]?.name === node);
 }
 
 /**

@@ -93,7 +93,7 @@ function textOf(topology: PlacedTopology): string {
 /** Returns the names of the nodes that must receive the writes of `keyspace/key`. */
 export function replicasOf(topology: PlacedTopology, key: string): string[] {
   const { keyspace, slot } = slotAtOf(key);
-  return namesIn(topology, topology.holders(topology.keyspace(keyspace, slot), slot));
+  return namesIn(topology, topology.replicas(topology.keyspace(keyspace, slot), slot));
 }
 
 /**

@@ -36,9 +36,9 @@ export class LossScenario extends RedisDataCenters {
   /** Waits until no layout has a lost member or an old quorum. */
   async finishMigrations(): Promise<void> {
     const isFinished = () => {
-      const { members, placement, slotHolders } = this.node(this.last).topology;
+      const { members, placement, slotOwners } = this.node(this.last).topology;
       if (placement.moving !== undefined || placement.quorums !== undefined) return false;
-      return slotHolders.every((member) => members[member]?.membership !== 'lost');
+      return slotOwners.every((member) => members[member]?.membership !== 'lost');
     };
     await this.world.runUntil(isFinished, 120_000);
     await this.world.runFor(1_000);

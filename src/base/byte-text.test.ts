@@ -3,14 +3,14 @@ import { test } from 'node:test';
 import * as fc from 'fast-check';
 import {
   asciiLowerCase,
+  encodeUtf8,
   escapeControlsInJson,
   escapeControlsInLines,
   printable,
-  toByteString,
 } from './byte-text.ts';
 
 test('only ASCII letters change their case', () => {
-  equal(asciiLowerCase(toByteString('VOILÀ')), toByteString('voilÀ'));
+  equal(asciiLowerCase(encodeUtf8('VOILÀ')), encodeUtf8('voilÀ'));
 });
 
 test('text stays readable, and everything else is escaped', () => {
@@ -30,7 +30,7 @@ test('printable text has no control characters, and is reversible', async () => 
       const bytes = Buffer.concat(pieces.map((each) => Buffer.from(each)));
       const text = printable(bytes);
       doesNotMatch(text, /\p{Cc}/u);
-      const unescaped = toByteString(text).replace(/\\(?:\\|x(..))/g, (_, hex) => {
+      const unescaped = encodeUtf8(text).replace(/\\(?:\\|x(..))/g, (_, hex) => {
         return hex === undefined ? '\\' : String.fromCharCode(Number.parseInt(hex, 16));
       });
       equal(unescaped, bytes.toString('latin1'));

@@ -3,7 +3,7 @@
 // `\s` and trim() match byte A0, the second half of "à", and toLowerCase() changes bytes C0 to DE.
 
 /** Returns the UTF-8 encoding of a text as a byte string. */
-export function toByteString(text: string): string {
+export function encodeUtf8(text: string): string {
   return Buffer.from(text).toString('latin1');
 }
 
@@ -30,7 +30,7 @@ export function printable(bytes: Buffer | string): string {
 
 /** Replaces each control character of a text with the `\xNN` of its UTF-8 bytes. */
 export function escapeControls(text: string): string {
-  return text.replace(UNSAFE, (character) => [...toByteString(character)].map(escapeByte).join(''));
+  return text.replace(UNSAFE, (character) => [...encodeUtf8(character)].map(escapeByte).join(''));
 }
 
 /** Like escapeControls(), but keeps newlines and tabs. */

@@ -1,6 +1,6 @@
 // An index with its documents in a map, which answers queries as a node does, but without pauses.
 
-import { toByteString } from '../../src/base/byte-text.ts';
+import { encodeUtf8 } from '../../src/base/byte-text.ts';
 import { finish } from '../../src/parts/datatypes/steps.ts';
 import { parseDefinition } from '../../src/parts/search/definition.ts';
 import type { ResultPage, SearchOptions } from '../../src/parts/search/result-page.ts';
@@ -26,7 +26,7 @@ export function toBlob(...elements: readonly number[]): Buffer {
 export function toHash(fields: Readonly<Record<string, Word>>): Source {
   const entries = Object.entries(fields).map(
     ([name, value]) =>
-      [toByteString(name), Buffer.isBuffer(value) ? value : Buffer.from(`${value}`)] as const,
+      [encodeUtf8(name), Buffer.isBuffer(value) ? value : Buffer.from(`${value}`)] as const,
   );
   return { type: 'hash', fields: new Map(entries) };
 }

@@ -312,8 +312,8 @@ export class ClusterMap implements ClusterView {
     return this.topology.fallbacks(keyspace, slot);
   }
 
-  holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
-    return this.topology.holders(keyspace, slot);
+  replicas(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
+    return this.topology.replicas(keyspace, slot);
   }
 
   twinOf(number: KeyspaceNumber): KeyspaceNumber {

@@ -27,7 +27,7 @@ const STALLED: Outage = { state: 'unreachable', cause: 'mtu', why: 'large packet
  */
 export function isDrainedAndDown(map: ClusterMap, member: MemberIndex): boolean {
   if (map.members[member]?.membership !== 'leaving' || map.isAlive(member)) return false;
-  return !map.topology.slotHolders.includes(member);
+  return !map.topology.slotOwners.includes(member);
 }
 
 /**

@@ -157,17 +157,17 @@ test('gathering and spreading move one keyspace, and the second undoes the first
 
 test('unpartitioned keyspaces move apart when the cluster grows, and no further', () => {
   let topology = choose(choose(cluster(3), 'none', 'request'), 'none', 'request', OTHER);
-  const holdersOf = (keyspace: Keyspace) => topology.primaries(keyspace, 0 as Slot).toSorted();
-  const shared = () => holdersOf(JOBS).filter((each) => holdersOf(OTHER).includes(each)).length;
+  const replicasOf = (keyspace: Keyspace) => topology.primaries(keyspace, 0 as Slot).toSorted();
+  const shared = () => replicasOf(JOBS).filter((each) => replicasOf(OTHER).includes(each)).length;
   for (const size of [4, 5, 6]) {
     const steps = stepsFrom(adopt(withJoinedMember(topology, member(size)), topology));
     ok(steps.every((each) => isOneGroup(each, JOBS) && isOneGroup(each, OTHER)));
     topology = steps.at(-1) as PlacedTopology;
     equal(shared(), 6 - size, `${size} nodes`);
   }
-  const apart = KEYSPACES.map(holdersOf);
+  const apart = KEYSPACES.map(replicasOf);
   topology = settled(adopt(withJoinedMember(topology, member(7)), topology));
-  deepEqual(KEYSPACES.map(holdersOf), apart);
+  deepEqual(KEYSPACES.map(replicasOf), apart);
 });
 
 test('a plan keeps the home of a keyspace that the controller has not configured', () => {

@@ -235,16 +235,16 @@ function chooseHomes(planned: PlacedTopology): Homes {
   const heldNow = (keyspace: Keyspace) => now.tableOf(keyspace).commonPrimaries ?? [];
   const chosen = planned.configured.filter(isChosen);
   const kept = chosen.filter(hasHome);
-  const holders = new Map(kept.map((keyspace) => [keyspace, heldNow(keyspace)]));
+  const replicas = new Map(kept.map((keyspace) => [keyspace, heldNow(keyspace)]));
   // A keyspace that is missing from this node's configuration keeps its home.
   const homes: Record<number, Slot> = { ...next.homes };
   for (const { number } of planned.configured) delete homes[number];
   // The last keyspaces move first, so that the default keyspace tends to stay.
   for (const keyspace of [...kept.toReversed(), ...chosen.filter((each) => !hasHome(each))]) {
-    holders.delete(keyspace);
+    replicas.delete(keyspace);
     const held = heldNow(keyspace);
     const costs = planned.members.map((_, member) => {
-      const others = [...holders.values()].filter((each) => each.includes(member)).length;
+      const others = [...replicas.values()].filter((each) => each.includes(member)).length;
       return others + (held.includes(member) ? 0 : newReplicaCost);
     });
     const ring = next.ringTableOf(keyspace);
@@ -253,7 +253,7 @@ function chooseHomes(planned: PlacedTopology): Homes {
       return { slot, cost };
     });
     const { slot } = candidates.reduce((best, each) => (each.cost < best.cost ? each : best));
-    holders.set(keyspace, ring.primaries(slot));
+    replicas.set(keyspace, ring.primaries(slot));
     homes[keyspace.number] = slot;
   }
   return homes;

@@ -65,7 +65,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly hasTwoPhaseCommit: true | undefined;
   readonly partitions: readonly PartitionChoice[] | undefined;
   /** The members that own slots, before or after the current migration. */
-  readonly slotHolders: readonly MemberIndex[];
+  readonly slotOwners: readonly MemberIndex[];
   /** Number of slots owned by each member, whether it is alive or not. */
   readonly slotCounts: readonly number[];
   /** All slots, grouped into spans with the same stage and the same old and next replicas. */
@@ -80,10 +80,10 @@ export class PlacedTopology implements AgreedTopology {
    * Cache for heldBy(), by keyspace and member. Keyspaces with identical placement share an entry.
    */
   readonly #held: SlotSet[][] = [];
-  /** Cache for holders(). Slots with the same old and next primaries share one array. */
-  readonly #holders = new Map<Members, Map<Members, Members>>();
-  /** Cache for holders() of slots that keep their primaries but change R or W. */
-  readonly #sameHolders = new Map<Members, Members>();
+  /** Cache for replicas(). Slots with the same old and next primaries share one array. */
+  readonly #replicas = new Map<Members, Map<Members, Members>>();
+  /** Cache for replicas() of slots that keep their primaries but change R or W. */
+  readonly #sameReplicas = new Map<Members, Members>();
 
   /**
    * Computes the placement of a topology. Throws PLACEMENT_IMPOSSIBLE if the members cannot form a
@@ -135,14 +135,14 @@ export class PlacedTopology implements AgreedTopology {
     this.served = listDatabases(this.keyspaces);
     this.voters =
       topology.voters ?? chooseVoters(this.members).map((member) => ({ member, birth: 0 }));
-    const slotHolders = ownersIn(owners);
+    const slotOwners = ownersIn(owners);
     const slotCounts = this.members.map(() => 0);
     for (const { fromSlot, toSlot } of this.spans) {
       const owner = this.#ringLayout(fromSlot).owners[fromSlot] as number;
       slotCounts[owner] = (slotCounts[owner] as number) + toSlot + 1 - fromSlot;
-      if (moving !== undefined) slotHolders.add(moving.owners[fromSlot] as number);
+      if (moving !== undefined) slotOwners.add(moving.owners[fromSlot] as number);
     }
-    this.slotHolders = [...slotHolders];
+    this.slotOwners = [...slotOwners];
     this.slotCounts = slotCounts;
     this.#ledSince = moving && this.#computeLedSince(before);
   }
@@ -290,25 +290,25 @@ export class PlacedTopology implements AgreedTopology {
    * Returns the natural and pending replicas of the slot, which must all receive its writes. The
    * result is the same array as primaries() only if no other side has different members or quorums.
    */
-  holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
+  replicas(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
     const primaries = this.primaries(keyspace, slot);
     const others = this.#otherLayout(keyspace.number, slot)?.tableOf(keyspace).primaries(slot);
     if (others === undefined) return primaries;
-    let known = this.#holders.get(primaries);
+    let known = this.#replicas.get(primaries);
     if (known === undefined) {
       known = new Map();
-      this.#holders.set(primaries, known);
+      this.#replicas.set(primaries, known);
     }
-    let holders = known.get(others);
-    if (holders === undefined) {
+    let replicas = known.get(others);
+    if (replicas === undefined) {
       const added = others.filter((member) => !primaries.includes(member));
       const areSame = added.length === 0 && others.length === primaries.length;
-      holders = areSame ? primaries : [...primaries, ...added];
-      known.set(others, holders);
+      replicas = areSame ? primaries : [...primaries, ...added];
+      known.set(others, replicas);
     }
-    if (holders !== primaries || !this.changesLevels(keyspace.number)) return holders;
-    if (!this.#sameHolders.has(primaries)) this.#sameHolders.set(primaries, [...primaries]);
-    return this.#sameHolders.get(primaries) as Members;
+    if (replicas !== primaries || !this.changesLevels(keyspace.number)) return replicas;
+    if (!this.#sameReplicas.has(primaries)) this.#sameReplicas.set(primaries, [...primaries]);
+    return this.#sameReplicas.get(primaries) as Members;
   }
 
   /** Returns the first keyspace with the same replicas and handovers in every slot. */
@@ -331,7 +331,7 @@ export class PlacedTopology implements AgreedTopology {
     const { number } = keyspace;
     if (!this.has(number)) return SlotSet.NONE;
     const held = (this.#held[number] ??= this.#held[this.twinOf(number)] ??= []);
-    held[member] ??= this.slotsWhere((slot) => this.holders(keyspace, slot).includes(member));
+    held[member] ??= this.slotsWhere((slot) => this.replicas(keyspace, slot).includes(member));
     return held[member];
   }
 

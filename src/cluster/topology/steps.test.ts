@@ -240,12 +240,12 @@ test("reusing the previous topology's tables gives the same placement", () => {
     const fresh = new PlacedTopology({ ...each, keyspaces });
     for (let at = 0; at < SLOT_COUNT; at += 64) {
       const slot = at as Slot;
-      for (const list of ['primaries', 'fallbacks', 'holders'] as const) {
+      for (const list of ['primaries', 'fallbacks', 'replicas'] as const) {
         deepEqual(placed[list](DEFAULT_KEYSPACE, slot), fresh[list](DEFAULT_KEYSPACE, slot));
       }
     }
     deepEqual(placed.slotCounts, fresh.slotCounts);
-    deepEqual([...placed.slotHolders].sort(), [...fresh.slotHolders].sort());
+    deepEqual([...placed.slotOwners].sort(), [...fresh.slotOwners].sort());
     before = placed;
   }
 });
@@ -259,7 +259,7 @@ test('all slots of a span have the same stage and replicas as its first slot', (
     const describe = (slot: Slot) => {
       calls += 1;
       const sides = keyspaces.map((keyspace) => {
-        return [placed.holders(keyspace, slot), placed.otherSide(keyspace, slot)?.primaries];
+        return [placed.replicas(keyspace, slot), placed.otherSide(keyspace, slot)?.primaries];
       });
       return JSON.stringify([placed.stageOf(DEFAULT_KEYSPACE.number, slot), sides]);
     };

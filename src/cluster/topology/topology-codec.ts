@@ -32,7 +32,7 @@ import { uniformSpans } from '../../base/slot-set.ts';
 import type { DiskState } from '../../dynamo/protocol/disk-state.ts';
 import { type Copysets, ownersIn, type SlotAssignment } from '../../dynamo/ring/ring.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
-import { parseConsumers } from './consumer-records.ts';
+import { encodeConsumer, parseConsumers } from './consumer-records.ts';
 import { parseIndexes } from './index-records.ts';
 import { parseClosing, parsePins, parseRecords } from './keyspace-codec.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
@@ -92,7 +92,7 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
     homes,
     nextHomes: moving?.homes,
     closing,
-    consumers: topology.consumers,
+    consumers: topology.consumers?.map(encodeConsumer),
     indexes: topology.indexes,
     definitions,
     hasTwoPhaseCommit: topology.hasTwoPhaseCommit,

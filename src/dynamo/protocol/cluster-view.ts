@@ -64,7 +64,7 @@ export interface ClusterView {
    * migration these are both the old and the new replicas, and the primaries that serve reads come
    * first.
    */
-  holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
+  replicas(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
   /** Returns the first keyspace that has the same replicas as this keyspace in every slot. */
   twinOf(number: KeyspaceNumber): KeyspaceNumber;
   /** Returns the slots of which the member is a natural or pending replica. */

@@ -19,11 +19,11 @@ export function* availableFallbacks(
 ): Generator<MemberIndex, undefined> {
   if (!keyspace.isSloppy) return;
   const full: MemberIndex[] = [];
-  const holders = view.holders(keyspace, slot);
+  const replicas = view.replicas(keyspace, slot);
   for (const member of view.fallbacks(keyspace, slot)) {
     const isInDataCenter = dataCenter === undefined || view.dataCenterOf(member) === dataCenter;
     if (!isInDataCenter || member === view.self || !view.isAlive(member)) continue;
-    if (holders.includes(member)) continue;
+    if (replicas.includes(member)) continue;
     if (view.rejectsWrites(member)) full.push(member);
     else yield member;
   }

@@ -52,7 +52,7 @@ export const KEYSPACE_NUMBER_MAX = 253;
 
 /**
  * Maximum replication factor, because replica sets are stored as the bits of a 32-bit integer. No
- * cluster needs more copies. A migrating slot can have twice as many holders.
+ * cluster needs more copies. A migrating slot can have twice as many replicas.
  */
 export const COPIES_MAX = 31;
 

@@ -44,13 +44,13 @@ for (const [w, asked, answers, states] of WRITES) {
   });
 }
 
-test('a write of a migrating slot counts every holder, with the greatest N', () => {
+test('a write of a migrating slot counts every replica, with the greatest N', () => {
   for (const movedCount of [1, 2, COPIES_MAX]) {
-    const holders = Array.from({ length: COPIES_MAX + movedCount }, (_, member) => member);
-    const sides = [holders.slice(0, COPIES_MAX), holders.slice(movedCount)];
+    const replicas = Array.from({ length: COPIES_MAX + movedCount }, (_, member) => member);
+    const sides = [replicas.slice(0, COPIES_MAX), replicas.slice(movedCount)];
     const need = sides.map((among) => ({ needed: COPIES_MAX, among }));
-    const quorum = new WriteQuorum(need, holders, HERE, true);
-    for (const member of holders) {
+    const quorum = new WriteQuorum(need, replicas, HERE, true);
+    for (const member of replicas) {
       assert.equal(quorum.state(), 'waiting');
       quorum.addAck(member);
     }

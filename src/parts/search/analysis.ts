@@ -4,7 +4,7 @@
 //
 // A long value gets a fingerprint. While that stays the same, the value is not split again.
 
-import { toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { isNumber, JsonError } from '../datatypes/json/value.ts';
 import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
 import { xxh3 } from '../datatypes/strings/xxh3.ts';
@@ -96,7 +96,7 @@ export function* analyze(
     return { tokens, vectors, sortValues, fingerprints, inexactFields, score, digest };
   } catch (error) {
     if (error instanceof SearchError) return { reason: error.message };
-    if (error instanceof JsonError) return { reason: toByteString(error.message) };
+    if (error instanceof JsonError) return { reason: encodeUtf8(error.message) };
     throw error;
   }
 }
@@ -145,7 +145,7 @@ function readValues(field: ScalarField, selection: NonNullable<Selection>): Valu
     .map((element) => {
       if (field.kind === 'NUMERIC') {
         if (isNumber(element)) return Number(element);
-      } else if (typeof element === 'string') return toByteString(element);
+      } else if (typeof element === 'string') return encodeUtf8(element);
       else if (field.kind === 'TAG' && typeof element === 'boolean') return `${element}`;
       return refuse(`Invalid JSON type for the ${field.kind} field ${field.name}`);
     });

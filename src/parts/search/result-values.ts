@@ -1,6 +1,6 @@
 // The values that a result shows of its document, formatted as Redis formats them.
 
-import { toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { asBuffer } from '../../base/bytes.ts';
 import { printInSteps } from '../datatypes/json/printer.ts';
 import { type Json, JsonError } from '../datatypes/json/value.ts';
@@ -157,7 +157,7 @@ function* readColumn(
     const number = isNumeric ? parseNumber(selection.toString('latin1')) : undefined;
     return number === undefined ? selection : Buffer.from(formatNumber(number));
   } catch (error) {
-    if (error instanceof JsonError) refuse(toByteString(error.message));
+    if (error instanceof JsonError) refuse(encodeUtf8(error.message));
     throw error;
   }
 }

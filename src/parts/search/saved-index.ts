@@ -12,7 +12,7 @@
 // Format 1 has no inexact fields, and its words, sort values and paths followed other rules. It is
 // read only where the rules give the same result.
 
-import { toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { Analysis, Token, Value } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
@@ -22,7 +22,7 @@ import { allocateVector, type Vector } from './vectors.ts';
 
 /** A change of the rules for words must change it too, so that indexes are built again. */
 const FORMAT = 2;
-const FINAL_SIGMA = toByteString('ς');
+const FINAL_SIGMA = encodeUtf8('ς');
 /** Encoding a chunk of this size takes a few milliseconds. */
 const CHUNK_BYTES = 128 * 1024;
 const CODES = { none: 0, number: 1, string: 2, firstKnown: 3 } as const;

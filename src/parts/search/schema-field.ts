@@ -3,7 +3,7 @@
 //   identifier [AS name] TEXT | TAG | NUMERIC | GEO [option …]
 //   identifier [AS name] VECTOR algorithm count attribute value … [INDEXMISSING]
 
-import { toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { type JsonPath, parsePath } from '../datatypes/json/path-parser.ts';
 import { JsonError } from '../datatypes/json/value.ts';
 import {
@@ -83,7 +83,7 @@ export function parseFieldPath(identifier: string): JsonPath {
     return parsePath(Buffer.from(identifier, 'latin1').toString());
   } catch (error) {
     if (!(error instanceof JsonError)) throw error;
-    return refuse(`Invalid JSONPath '${abbreviate(identifier)}': ${toByteString(error.message)}`);
+    return refuse(`Invalid JSONPath '${abbreviate(identifier)}': ${encodeUtf8(error.message)}`);
   }
 }
 

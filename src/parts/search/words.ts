@@ -4,7 +4,7 @@
 // character a part of the word. As in Redis, `e-mail` is two words, and `e\-mail` is one.
 
 import { stem } from 'porter2';
-import { asciiLowerCase, toByteString } from '../../base/byte-text.ts';
+import { asciiLowerCase, encodeUtf8 } from '../../base/byte-text.ts';
 
 /** Redis' default list. */
 export const DEFAULT_STOP_WORDS: ReadonlySet<string> = new Set(
@@ -59,7 +59,7 @@ export function foldCase(text: string): string {
   if (!NOT_ASCII.test(text)) return text.toLowerCase();
   const decoded = Buffer.from(text, 'latin1').toString();
   if (decoded.includes('\ufffd')) return asciiLowerCase(text);
-  return toByteString(decoded.toLowerCase().replaceAll('ς', 'σ'));
+  return encodeUtf8(decoded.toLowerCase().replaceAll('ς', 'σ'));
 }
 
 /** Returns the characters of UTF-8. In other encodings, most bytes are characters. */

@@ -2,7 +2,7 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { FastifyRequest } from 'fastify';
 import { testAccess } from '../../../test/support/server/test-access.ts';
-import { toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { nodeClock } from '../../base/host/node-clock.ts';
 import type { AccessControl } from '../../redis/auth/access-control.ts';
 import { tokenHash } from '../../redis/auth/passwords.ts';
@@ -15,15 +15,15 @@ async function userOf(access: AccessControl, authorization: string): Promise<str
 
 test('a valid bearer value is accepted even if it could be parsed in another way', async () => {
   const access = testAccess({ clock: nodeClock() });
-  await access.setUser('alice', ['on', `#${tokenHash(toByteString('voilà'))}`]);
+  await access.setUser('alice', ['on', `#${tokenHash(encodeUtf8('voilà'))}`]);
   equal(await userOf(access, `Bearer ${btoa('alice:wrong')}`), undefined, 'no fallback to default');
   // Decoded as base64, "Og…" is ":…", and the second password is a known user with a wrong
   // password.
-  for (const password of ['Ogre-on-the-bridge', btoa('alice:wrong'), toByteString('et voilà')]) {
+  for (const password of ['Ogre-on-the-bridge', btoa('alice:wrong'), encodeUtf8('et voilà')]) {
     await access.setUser('default', ['resetpass', `>${password}`]);
     equal(await userOf(access, `Bearer ${password}`), 'default', password);
   }
-  for (const password of ['voilà', toByteString('voilà')]) {
+  for (const password of ['voilà', encodeUtf8('voilà')]) {
     equal(await userOf(access, `Bearer ${password}`), 'alice');
     equal(await userOf(access, `Bearer ${btoa(`alice:${password}`)}`), 'alice');
     equal(await userOf(access, `Basic ${btoa(`alice:${password}`)}`), 'alice');

@@ -11,7 +11,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { assert } from '../../base/assert.ts';
-import { printable, toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8, printable } from '../../base/byte-text.ts';
 import { joinAddress, splitAddress } from '../../base/ids.ts';
 import type { Store } from '../../cluster/node/store.ts';
 import { databaseOf, findKeyspace } from '../../dynamo/protocol/keyspace.ts';
@@ -187,7 +187,7 @@ function parseAuthorization(header: string, access: AccessControl): Credentials[
  * byte, whereas files and shells use UTF-8.
  */
 function encodingsOf(bytes: string): string[] {
-  return isUtf8(Buffer.from(bytes, 'latin1')) ? [bytes] : [bytes, toByteString(bytes)];
+  return isUtf8(Buffer.from(bytes, 'latin1')) ? [bytes] : [bytes, encodeUtf8(bytes)];
 }
 
 /** Returns a CLIENT LIST line, because client libraries parse that format in ACL LOG entries. */

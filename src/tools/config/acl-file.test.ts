@@ -12,7 +12,7 @@ import { TestRedisServer } from '../../../test/differential/test-redis-server.ts
 import { TestConnection } from '../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
 import { requires } from '../../../test/support/tools.ts';
-import { toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { Rights } from '../../parts/access/rights.ts';
 import { newUser, rulesOf } from '../../parts/access/user.ts';
@@ -36,22 +36,14 @@ const parse = (bytes: Buffer | string) => {
 
 const RULES = [
   ...['on', '>secret', 'nopass', 'skip-sanitize-payload', '~*', '~a*', '%R~b*', '%W~b*', '~\xff*'],
-  ...[toByteString('~città:*'), '~\x85"\\', '&a*', 'allchannels', '+@all', '+@all', '+@read'],
+  ...[encodeUtf8('~città:*'), '~\x85"\\', '&a*', 'allchannels', '+@all', '+@all', '+@read'],
   ...['-@write', '+@write', '-@dangerous', '+@hash', '-@blocking', '-@string', '+@slow', '+@array'],
   ...['+@connection', '-@keyspace', '-shutdown', '+hget', '-del', '+get', '-xinfo|stream'],
   ...['-select', '+select|1', '+get|A1', '+client', '-client|id', '+config|get', '-cluster|meet'],
   ...['(+get ~c*)', '(~a) +set)', '(+@all ~* db=1)', 'db=0', 'db=1', 'resetdbs', 'alldbs'],
 ];
 const COMMANDS = [
-  ...[
-    'GET a1',
-    'GET b1',
-    'GET c1',
-    'GET \xff1',
-    toByteString('GET città:1'),
-    'SET a1 x',
-    'SET a) x',
-  ],
+  ...['GET a1', 'GET b1', 'GET c1', 'GET \xff1', encodeUtf8('GET città:1'), 'SET a1 x', 'SET a) x'],
   ...['SET b1 x', 'DEL a1', 'SELECT 0', 'SELECT 1', 'FLUSHALL', 'FLUSHDB', 'SCAN 0', 'DBSIZE'],
   ...['CLIENT ID', 'CLIENT LIST', 'CONFIG GET port', 'PUBLISH a1 x', 'INFO'],
   ...['SWAPDB 0 1', 'EVAL return 0', 'WATCH a1', 'KEYS *', 'RANDOMKEY', 'PING'],
@@ -156,7 +148,7 @@ const SPELLINGS: Readonly<Record<string, (text: string) => Buffer>> = {
 for (const [name, spell] of Object.entries(SPELLINGS)) {
   test(`ACL files and password files are read with: ${name}`, async () => {
     const users = await parse(spell('user voilà on >voilà ~città:* &à\t+get'));
-    const expected = toByteString(`voilà on #${HASH} ~città:* resetchannels &à -@all +get`);
+    const expected = encodeUtf8(`voilà on #${HASH} ~città:* resetchannels &à -@all +get`);
     deepEqual(
       users.map((user) => `${user.name} ${rulesOf(user)}`),
       [expected],

@@ -2,7 +2,7 @@
 // `user NAME RULES`.
 
 import { isUtf8 } from 'node:buffer';
-import { printable, toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8, printable } from '../../base/byte-text.ts';
 import { badOption } from '../../base/errors.ts';
 import { utf16Form } from '../../base/utf16.ts';
 import { newUser, type User } from '../../parts/access/user.ts';
@@ -61,7 +61,7 @@ function splitLines(bytes: Buffer, path: string): string[] {
     const isExact = (line: string) => SAVED_LINE.test(line) || isUtf8(Buffer.from(line, 'latin1'));
     if (lines.every(isExact)) return lines;
   }
-  return toByteString(decodeText(bytes, path)).split('\n');
+  return encodeUtf8(decodeText(bytes, path)).split('\n');
 }
 
 async function parseUser(words: readonly string[], hashPasswords: HashPasswords): Promise<User> {

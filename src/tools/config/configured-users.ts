@@ -1,7 +1,7 @@
 // Reads the users in a node's settings: the password of the user `default`, and the users of an ACL
 // file. access/user-precedence.ts defines their precedence relative to ACL SETUSER.
 
-import { toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { DEFAULT_USER, OPEN_USER, type User, type UserRecord } from '../../parts/access/user.ts';
 import { applyAclRules, parseUserRules } from '../../parts/access/user-rules.ts';
 import { hashPasswordRules, type Passwords } from '../../redis/auth/passwords.ts';
@@ -32,6 +32,6 @@ export async function readConfiguredUsers(
   if (password === undefined) return users;
   const before = users.find(({ name }) => name === DEFAULT_USER) ?? OPEN_USER;
   // The ACL file may have the same password, which must not get a second hash.
-  const rules = await hash(DEFAULT_USER, [`>${toByteString(password)}`], before.secrets);
+  const rules = await hash(DEFAULT_USER, [`>${encodeUtf8(password)}`], before.secrets);
   return [...users.filter((user) => user !== before), applyAclRules(before, rules, CATALOG)];
 }

@@ -3,7 +3,7 @@
 
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { printable, toByteString } from '../../base/byte-text.ts';
+import { encodeUtf8, printable } from '../../base/byte-text.ts';
 import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import type { Clock, Log } from '../../base/host/host.ts';
@@ -132,7 +132,7 @@ export async function createAccessControl(
   }
   const users = corrected ?? keepDefaultUser(read, { config, log, stored });
   retired.observeStart(users, accepted);
-  const password = toByteString(readCheckedPassword(config, log));
+  const password = encodeUtf8(readCheckedPassword(config, log));
   const matchesFile = async (hashes: readonly string[]) => {
     return (await passwords.findMatchingSecret(password, hashes)) !== undefined;
   };

@@ -43,8 +43,8 @@ export function testContext(
 
 /** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */
 export function createSlotQueries(
-  holders: ClusterView['holders'],
-): Pick<ClusterView, 'holders' | 'heldBy' | 'slotsWhere'> {
+  replicas: ClusterView['replicas'],
+): Pick<ClusterView, 'replicas' | 'heldBy' | 'slotsWhere'> {
   const slotsWhere: ClusterView['slotsWhere'] = (predicate) => {
     const spans: SlotSpan[] = [];
     for (let from = 0, end = 0; from < SLOT_COUNT; from = ++end) {
@@ -54,8 +54,8 @@ export function createSlotQueries(
     return SlotSet.ofSpans(spans);
   };
   return {
-    holders,
+    replicas,
     slotsWhere,
-    heldBy: (keyspace, member) => slotsWhere((slot) => holders(keyspace, slot).includes(member)),
+    heldBy: (keyspace, member) => slotsWhere((slot) => replicas(keyspace, slot).includes(member)),
   };
 }

@@ -58,7 +58,7 @@ test('three scattered nodes with keys get copysets as they grow, and keep them',
   equal(groupsOf(s), 6);
   await checkCounters(2);
   await s.world.settle(nodeOf(s).members.leave('n2', { isLost: false }));
-  await s.world.runUntil(() => nodeOf(s).topology.slotHolders.length === 5, 60_000);
+  await s.world.runUntil(() => nodeOf(s).topology.slotOwners.length === 5, 60_000);
   equal(groupsOf(s), 5);
   await checkCounters(3);
 });

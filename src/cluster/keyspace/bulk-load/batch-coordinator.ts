@@ -1,13 +1,13 @@
-// Loads a batch whose slots have the same holders. One of their primaries coordinates it:
+// Loads a batch whose slots have the same replicas. One of their primaries coordinates it:
 //
 //   1. build   a job validates the batch, and sorts it into records (batch-builder.ts)
-//   2. stamp   the coordinator takes new dots, and the holders report which of the keys they have
-//   3. pages   each holder adds a table with the pages
-//   4. keys    each holder that has the pages adds a table with the keys
+//   2. stamp   the coordinator takes new dots, and the replicas report which of the keys they have
+//   3. pages   each replica adds a table with the pages
+//   4. keys    each replica that has the pages adds a table with the keys
 //
-// Each step waits for all live holders, so that they stay equal, and needs W of the primaries and a
-// majority. So a head is never visible before a majority has its pages. The coordinator adds its
-// heads last: if it were cut off as their only holder, the others would free their pages.
+// Each step waits for all live replicas, so that they stay equal, and needs W of the primaries and
+// a majority. So a head is never visible before a majority has its pages. The coordinator adds its
+// heads last: if it were cut off as their only replica, the others would free their pages.
 //
 // A collection that spans batches has its pages in tables too, but its anchor and its head go
 // through the leader, which knows whether the sweeper has freed the earlier pages meanwhile.
@@ -35,7 +35,7 @@ import type { EncodingLimits } from '../../../parts/datatypes/encoding-limits.ts
 import { type BuildOrder, type BuiltBatch, copyChunk, OUTPUT_FACTOR } from './batch-builder.ts';
 import type { BatchResult, LoadException } from './load-batch.ts';
 import { BATCH_MS_MAX, type LoadLink } from './load-link.ts';
-import { findMissingCopies, listHolders } from './load-quorum.ts';
+import { findMissingCopies, listReplicas } from './load-quorum.ts';
 import type { Records } from './load-records.ts';
 import type { LoadReplica, ParcelOfRecords, StoreRequest } from './load-replica.ts';
 import { combineFoundKeys, NO_PRESENT_KEYS, type Stamp } from './load-stamp.ts';
@@ -68,10 +68,10 @@ export class BatchCoordinator {
   readonly #dependencies: CoordinatorDependencies;
   readonly #context: ReplicationContext;
   readonly #batch: CoordinatedBatch;
-  readonly #holders: readonly MemberIndex[];
+  readonly #liveReplicas: readonly MemberIndex[];
   readonly #parcelIds: number[] = [];
   readonly #beganMs: number;
-  /** The holders that have completed all steps so far. */
+  /** The replicas that have completed all steps so far. */
   #members: readonly MemberIndex[];
 
   constructor(dependencies: CoordinatorDependencies, batch: CoordinatedBatch) {
@@ -80,13 +80,13 @@ export class BatchCoordinator {
     this.#context = dependencies.context;
     this.#batch = batch;
     this.#beganMs = Math.ceil(view.wallMs());
-    this.#holders = listHolders(view, batch).filter((member) => view.isAlive(member));
-    this.#members = this.#holders;
+    this.#liveReplicas = listReplicas(view, batch).filter((member) => view.isAlive(member));
+    this.#members = this.#liveReplicas;
   }
 
   /**
-   * Rejects with BAD_BYTES, VALUE_TOO_LARGE or NOT_ENOUGH_REPLICAS, with the error of a holder that
-   * was needed, or with that of a leader.
+   * Rejects with BAD_BYTES, VALUE_TOO_LARGE or NOT_ENOUGH_REPLICAS, with the error of a replica
+   * that was needed, or with that of a leader.
    */
   async run(): Promise<BatchResult> {
     const { memory, parcels } = this.#dependencies;
@@ -166,7 +166,7 @@ export class BatchCoordinator {
     } finally {
       release();
       for (const parcel of this.#parcelIds) {
-        for (const member of this.#holders) parcels.drop(member, parcel);
+        for (const member of this.#liveReplicas) parcels.drop(member, parcel);
       }
     }
   }
@@ -214,7 +214,7 @@ export class BatchCoordinator {
     throw new KvorumError('OVERLOADED', why, 'Send the batch again.');
   }
 
-  /** Runs a step on the remaining holders, and resolves with the results of those that succeed. */
+  /** Runs a step on the remaining replicas, and resolves with the results of those that succeed. */
   async #step<Result>(run: (member: MemberIndex) => Promise<Result>): Promise<Result[]> {
     const outcomes = await Promise.allSettled(this.#members.map(run));
     const results: Result[] = [];

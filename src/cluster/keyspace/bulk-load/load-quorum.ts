@@ -18,17 +18,17 @@ export interface KeyspaceSpan extends SlotSpan {
 }
 
 /** Returns the members that hold every slot of the span, the primaries first. */
-export function listHolders(view: ClusterView, span: KeyspaceSpan): readonly MemberIndex[] {
-  const holdersOf = (slot: Slot) => view.holders(view.keyspace(span.keyspace, slot), slot);
-  let common = holdersOf(span.fromSlot);
+export function listReplicas(view: ClusterView, span: KeyspaceSpan): readonly MemberIndex[] {
+  const replicasOf = (slot: Slot) => view.replicas(view.keyspace(span.keyspace, slot), slot);
+  let common = replicasOf(span.fromSlot);
   for (let slot = span.fromSlot; slot <= span.toSlot; slot++) {
-    const holders = holdersOf(slot);
-    common = common.filter((member) => holders.includes(member));
+    const replicas = replicasOf(slot);
+    common = common.filter((member) => replicas.includes(member));
   }
   return common;
 }
 
-/** Returns a name that is equal for slots with the same primaries and the same other holders. */
+/** Returns a name that is equal for slots with the same primaries and the same other replicas. */
 export function nameReplicas(view: ClusterView, keyspace: KeyspaceNumber, slot: Slot): string {
   const sides = listSides(view, keyspace, slot);
   return sides.map(({ primaries }) => primaries.toSorted((a, b) => a - b)).join(' ');

@@ -171,8 +171,8 @@ export class LoadReplica {
     const { replica, view } = this.#context;
     if (replica.loads.hasEnded(range.keyspace, stamp.time)) return false;
     const held = view.heldBy(view.keyspace(range.keyspace), view.self);
-    const isHolder = SlotSet.ofSpans([range]).without(held).size === 0;
-    return !this.#isClosed && isHolder && view.wallMs() < deadlineMs;
+    const isReplica = SlotSet.ofSpans([range]).without(held).size === 0;
+    return !this.#isClosed && isReplica && view.wallMs() < deadlineMs;
   }
 }
 

@@ -1,7 +1,7 @@
 // Loads the keys of an import or a restore as tables: the interface for the servers. No key passes
 // a commit log, a memtable or a leader.
 //
-//   command ── batch ──► any node ── by holders ──► a primary ── records ──► each holder
+//   command ── batch ──► any node ── by replicas ──► a primary ── records ──► each replica
 //                        loads.ts                   batch-coordinator.ts     load-replica.ts
 //
 // A load is only a time, by which later writes are recognized (load-stamp.ts). The nodes keep no
@@ -83,7 +83,7 @@ interface Lease {
   readonly isRunning: boolean;
 }
 
-/** The sections of a batch whose slots have the same holders. */
+/** The sections of a batch whose slots have the same replicas. */
 interface BatchPart extends SlotSpan {
   readonly bytes: Buffer;
 }

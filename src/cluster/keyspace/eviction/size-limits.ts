@@ -234,7 +234,7 @@ export class SizeLimits implements Limits, SizeListener {
     const hash = hashKey(keyspace, key);
     const slot = slotOfBytes(key.bytes, key.from, key.length);
     // All replicas record the access, because any of them may become the first live primary.
-    for (const member of view.holders(view.keyspace(keyspace), slot)) {
+    for (const member of view.replicas(view.keyspace(keyspace), slot)) {
       if (member === view.self) this.#table?.record(hash, clock.monotonicMs());
       else this.#exchange.queueAccess(member, hash);
     }

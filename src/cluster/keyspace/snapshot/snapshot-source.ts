@@ -145,8 +145,8 @@ export class SnapshotSource implements CopySource {
       shortageCode: isWorthWaiting ? 'NO_ANSWER' : 'SNAPSHOT_LOST',
       // Only a majority is known to have applied the log, however low R is.
       countNeeded(primaries) {
-        const holders = primaries.filter((member) => members.includes(member));
-        return Math.min(holders.length, primaries.length - majority(primaries.length) + 1);
+        const replicas = primaries.filter((member) => members.includes(member));
+        return Math.min(replicas.length, primaries.length - majority(primaries.length) + 1);
       },
     });
     return { slots, flushed, positions };

@@ -48,18 +48,18 @@ function findOpenUpgrade(map: ClusterMap): HealthCondition[] {
   const { present, releases } = map;
   if (map.hasRelease(releases.own)) return [];
   const earlier = present.filter((member) => releases.isBefore(member, releases.own));
-  const holders = present.filter((member) => releases.isHolding(member));
-  if (earlier.length === 0 && holders.length === 0) return [];
+  const holding = present.filter((member) => releases.isHolding(member));
+  if (earlier.length === 0 && holding.length === 0) return [];
   const listMachines = (members: readonly MemberIndex[]) => {
     const machines = new Set(members.map((member) => machineOf(map.nameOf(member))));
     return formatNames([...machines].sort());
   };
   const name = formatRelease(releases.own);
-  const state = holders.length > 0 ? `is held open by ${listMachines(holders)}` : 'is under way';
+  const state = holding.length > 0 ? `is held open by ${listMachines(holding)}` : 'is under way';
   const problem = `the upgrade to ${name} ${state}, and these features wait (${NEW_FEATURES})`;
   const steps = [
     ...(earlier.length > 0 ? [`upgrade ${listMachines(earlier)}`] : []),
-    ...(holders.length > 0 ? ['run kvorum upgrade finish'] : []),
+    ...(holding.length > 0 ? ['run kvorum upgrade finish'] : []),
   ];
   const advice = `${steps.join(' and ')}, after which no node can go back`;
   return [{ kind: 'upgrade', name, problem, advice }];
@@ -94,7 +94,7 @@ function findMissingCopies(map: ClusterMap): HealthCondition[] {
   const conditions = hasFormerMembers ? short.map(escalate) : [];
   // A node that has always been alone gets no warning; status reports that it has the only replica.
   if (!hasFormerMembers && members.length > 1) conditions.push(...short);
-  for (const index of topology.slotHolders.filter((member) => map.isLost(member))) {
+  for (const index of topology.slotOwners.filter((member) => map.isLost(member))) {
     const name = map.nameOf(index);
     const advice = 'keep the other nodes up until its slots have moved';
     const problem = `the copies on ${name} are lost`;

@@ -21,8 +21,7 @@ const UPKEEP_INTERVAL_MS = 15_000;
 /** After a start, consumers get this long to return, because the cluster may have been down. */
 export const START_GRACE_MS = 5 * 60_000;
 
-export interface Registration
-  extends Pick<ConsumerRecord, 'name' | 'user' | 'database' | 'isOfIndexes'> {
+export interface Registration extends Pick<ConsumerRecord, 'name' | 'user' | 'database' | 'kind'> {
   /** By default, that of the existing consumer, or a day. */
   readonly retentionMs?: number | undefined;
 }
@@ -225,7 +224,7 @@ function withConsumer(
     const fix = 'Remove a consumer that is not needed; "kvorum status" lists them.';
     throw badOption(`a cluster can have at most ${READERS_MAX} consumers`, fix);
   }
-  const { name, user, database, isOfIndexes } = registration;
+  const { name, user, database, kind } = registration;
   const retentionMs = Math.ceil(
     registration.retentionMs ?? known?.retentionMs ?? DEFAULT_RETENTION_MS,
   );
@@ -237,7 +236,7 @@ function withConsumer(
     user,
     database,
     registeredMs: Math.floor(nowMs),
-    ...(isOfIndexes && { isOfIndexes }),
+    ...(kind && { kind }),
   };
   const others = consumers.filter((each) => each !== known);
   return { ...next, consumers: [...others, { ...record, retentionMs }] };
@@ -255,7 +254,7 @@ export function countReaders(consumers: readonly ConsumerRecord[]): number {
 
 /** The consumers of indexes need no limit, because a member has at most one for each database. */
 function isReader(registration: Registration): boolean {
-  return !isBackup(registration) && !registration.isOfIndexes;
+  return !isBackup(registration) && registration.kind !== 'index';
 }
 
 function checkSameUse(known: ConsumerRecord, { name, user, database }: Registration): void {

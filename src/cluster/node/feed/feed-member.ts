@@ -165,8 +165,8 @@ export class FeedMember {
 
   #describeAbsence(at: KeyAt): StoredObject {
     const { replica, view } = this.#context;
-    const isHolder = view.holders(view.keyspace(at.keyspace), at.slot).includes(view.self);
-    return isHolder ? replica.objectOf(at, undefined) : EMPTY_OBJECT;
+    const isReplica = view.replicas(view.keyspace(at.keyspace), at.slot).includes(view.self);
+    return isReplica ? replica.objectOf(at, undefined) : EMPTY_OBJECT;
   }
 
   async #store({ keyspace, objects }: StoreStates): Promise<FeedReply> {

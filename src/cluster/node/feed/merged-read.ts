@@ -18,7 +18,7 @@ import type { Participants } from './participants.ts';
 /** The read of one key. */
 export interface KeyRead {
   readonly changed: ChangedKey;
-  readonly holders: readonly MemberIndex[];
+  readonly replicas: readonly MemberIndex[];
   readonly copies: Map<MemberIndex, ReplicaState>;
   /** The only member that is asked for the whole object. If undefined, all members are. */
   supplier: MemberIndex | undefined;
@@ -45,12 +45,12 @@ export async function readMerged(
   const hasSuppliers = isBulk && map.hasRelease(FEED_VERSIONS_RELEASE);
   participants.checkEpoch();
   const all = keys.map((changed): KeyRead => {
-    const holders = view.holders(keyspace, changed.slot);
+    const replicas = view.replicas(keyspace, changed.slot);
     return {
       changed,
-      holders,
+      replicas,
       copies: new Map(),
-      supplier: hasSuppliers ? chooseSupplier(participants, holders, changed) : undefined,
+      supplier: hasSuppliers ? chooseSupplier(participants, replicas, changed) : undefined,
       merged: EMPTY_OBJECT,
       current: new Set(),
     };
@@ -70,20 +70,20 @@ function isComplete({ copies }: KeyRead, member: MemberIndex): boolean {
   return copies.get(member)?.isComplete === true;
 }
 
-/** The holders are asked, and the other members that have reported a change. */
-function isSource({ changed, holders }: KeyRead, member: MemberIndex): boolean {
-  return holders.includes(member) || changed.reporters.includes(member);
+/** The replicas are asked, and the other members that have reported a change. */
+function isSource({ changed, replicas }: KeyRead, member: MemberIndex): boolean {
+  return replicas.includes(member) || changed.reporters.includes(member);
 }
 
-/** Prefers this node, and otherwise spreads the slots over the holders. */
+/** Prefers this node, and otherwise spreads the slots over the replicas. */
 function chooseSupplier(
   participants: Participants,
-  holders: readonly MemberIndex[],
+  replicas: readonly MemberIndex[],
   { slot }: ChangedKey,
 ): MemberIndex | undefined {
   const { self } = participants.context.view;
-  if (holders.includes(self) && participants.isPrompt(self)) return self;
-  const prompt = holders.filter((member) => participants.isPrompt(member));
+  if (replicas.includes(self) && participants.isPrompt(self)) return self;
+  const prompt = replicas.filter((member) => participants.isPrompt(member));
   return prompt[slot % prompt.length];
 }
 

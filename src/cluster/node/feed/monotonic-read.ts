@@ -40,7 +40,7 @@ function isOnMajority(participants: Participants, { changed, current }: KeyRead)
 
 function writeBack(participants: Participants, unstable: readonly KeyRead[]): Promise<void> {
   const listStaleIn = (member: MemberIndex) =>
-    unstable.filter(({ holders, current }) => holders.includes(member) && !current.has(member));
+    unstable.filter(({ replicas, current }) => replicas.includes(member) && !current.has(member));
   return participants.askAll({
     expected: 'feed-stored',
     isOptional: true,

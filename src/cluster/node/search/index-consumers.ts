@@ -23,7 +23,7 @@ export function registrationOf(map: ClusterMap, database: number) {
     name: nameConsumer(map.nameOf(map.self), database),
     user: '',
     database,
-    isOfIndexes: true,
+    kind: 'index',
     retentionMs: RETENTION_MS,
   } satisfies Registration;
 }
@@ -31,17 +31,18 @@ export function registrationOf(map: ClusterMap, database: number) {
 /** Returns the ids of this node's consumers by their databases. */
 export function findOwnConsumers(map: ClusterMap): Map<number, number> {
   const own = new Map<number, number>();
-  for (const { database = 0, id, isOfIndexes, name } of map.topology.consumers ?? []) {
-    if (isOfIndexes && name === nameConsumer(map.nameOf(map.self), database)) own.set(database, id);
+  for (const { database = 0, id, kind, name } of map.topology.consumers ?? []) {
+    if (kind === 'index' && name === nameConsumer(map.nameOf(map.self), database))
+      own.set(database, id);
   }
   return own;
 }
 
 /** Returns the ids of the consumers whose members have left or are lost. */
 export function listAbandonedConsumers(map: ClusterMap): number[] {
-  const abandoned = map.topology.consumers?.filter(({ database = 0, isOfIndexes, name }) => {
+  const abandoned = map.topology.consumers?.filter(({ database = 0, kind, name }) => {
     const isOwner = (member: MemberIndex) => name === nameConsumer(map.nameOf(member), database);
-    return isOfIndexes && !map.present.some(isOwner);
+    return kind === 'index' && !map.present.some(isOwner);
   });
   return abandoned?.map(({ id }) => id) ?? [];
 }

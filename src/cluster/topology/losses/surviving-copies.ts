@@ -65,7 +65,7 @@ export function findLostKeyspaces(current: PlacedTopology, next: AgreedTopology)
       const isFilling = current.isFilling(keyspace, slot);
       const complete = isFilling
         ? current.primaries(keyspace, slot)
-        : current.holders(keyspace, slot);
+        : current.replicas(keyspace, slot);
       return complete.some((member) => isPresent(members[member] as ClusterMember));
     });
     return kept.size > 0;

@@ -69,7 +69,7 @@ interface CoordinatedWriteOptions
   readonly targets: readonly number[];
 }
 
-interface SentPut extends Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'deadlineMs'> {
+interface SentPut extends Pick<ReplicatedWriteOptions, 'replicas' | 'need' | 'deadlineMs'> {
   readonly primaries: readonly MemberIndex[];
   /** An acknowledged put is never repeated, because it would replace the writes that follow it. */
   readonly isAcknowledged: boolean;
@@ -117,7 +117,7 @@ export class CoordinatedWrites {
     const { clock, primarySwitch, requestMs } = this.#context;
     const deadlineMs = clock.monotonicMs() + requestMs + extraMs(request);
     const write = () => this.#write(request, located, { need, deadlineMs });
-    if (located.holders === located.primaries) return write();
+    if (located.replicas === located.primaries) return write();
     // A write that waits for the switch is not registered, because the switch would wait for it.
     const switching = primarySwitch.whenCompleted(located.at);
     if (switching !== undefined) return switching.then(write);
@@ -141,7 +141,7 @@ export class CoordinatedWrites {
       if (!isUnconditionalPut(request)) {
         return { kind: 'not-applied', ...noProgress(need), why: NO_PRIMARY };
       }
-      const targets = located.holders.map((member) => view.nodeNumber(member));
+      const targets = located.replicas.map((member) => view.nodeNumber(member));
       return this.#put(request, located, { need, deadlineMs, targets });
     }
     const options = { need, deadlineMs, targets: NO_TARGETS };
@@ -159,16 +159,16 @@ export class CoordinatedWrites {
   }
 
   /**
-   * Continues a fast-path put that this node has applied locally and sent to `holders` in
+   * Continues a fast-path put that this node has applied locally and sent to `replicas` in
    * a batch. The caller passes the responses of the other replicas to `write`.
    */
   resumePut(
     request: IssuedWrite,
     minted: LocallyAppliedWrite,
-    { holders, primaries, need, deadlineMs, isAcknowledged, isExclusive }: SentPut,
+    { replicas, primaries, need, deadlineMs, isAcknowledged, isExclusive }: SentPut,
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // The slot may have migrated away from this node in the meantime.
-    const located = { ...this.#placement.locate(request, true), primaries, holders };
+    const located = { ...this.#placement.locate(request, true), primaries, replicas };
     const baseOptions = { need, deadlineMs, targets: NO_TARGETS, isExclusive };
     const options = isAcknowledged
       ? baseOptions
@@ -524,11 +524,11 @@ export class CoordinatedWrites {
     located: LocatedKey,
     { need, deadlineMs, firstAttempt, isExclusive = false }: CoordinatedWriteOptions,
   ): ReplicatedWriteOptions {
-    const { keyspace, at, holders } = located;
+    const { keyspace, at, replicas } = located;
     const own = this.#placement.countedAs(located);
     const ownDisk = this.#ownDisk;
     const batches = this.#stores;
-    const quorum = { keyspace, slot: at.slot, holders, own, need, ownDisk };
+    const quorum = { keyspace, slot: at.slot, replicas, own, need, ownDisk };
     return { at, deadlineMs, batches, firstAttempt, isExclusive, ...quorum };
   }
 }

@@ -55,19 +55,19 @@ async function sendEviction(
 ): Promise<boolean> {
   const { clock, requestMs, view } = context;
   const keyspace = view.keyspace(at.keyspace, at.slot);
-  const holders = view.holders(keyspace, at.slot);
+  const replicas = view.replicas(keyspace, at.slot);
   // The slot has migrated away while the copy was being read from disk.
-  if (!holders.includes(view.self)) return false;
+  if (!replicas.includes(view.self)) return false;
   const verdicts = new PutVerdicts([], []);
   const write = new ReplicatedWrite(context, applied, {
     keyspace,
     at,
     slot: at.slot,
-    holders,
+    replicas,
     own: view.self,
     ownDisk,
     batches,
-    need: fromAny(majority(holders.filter((member) => view.isAlive(member)).length)),
+    need: fromAny(majority(replicas.filter((member) => view.isAlive(member)).length)),
     deadlineMs: clock.monotonicMs() + requestMs,
     firstAttempt: { verdicts, repeat: async (written) => written },
   });

@@ -62,7 +62,7 @@ export class DirectUpdates {
     if (switching !== undefined) await switching;
     const located = this.#placement.locatedAt(view.keyspace(at.keyspace, at.slot), at);
     const outcome = this.#run(update, located);
-    if (located.holders !== located.primaries) primarySwitch.addWrite(outcome);
+    if (located.replicas !== located.primaries) primarySwitch.addWrite(outcome);
     return await outcome;
   }
 
@@ -122,13 +122,13 @@ export class DirectUpdates {
 
   #replicate(
     applied: LocallyAppliedWrite,
-    { at, holders, keyspace }: LocatedKey,
+    { at, replicas, keyspace }: LocatedKey,
     need: QuorumRequirement,
   ): MaybePromise<DirectOutcome> {
     const { clock, requestMs, view } = this.#context;
     const { ownDisk } = this.#coordinator;
     const deadlineMs = clock.monotonicMs() + requestMs + transferMs(applied.object.length);
-    const quorum = { keyspace, slot: at.slot, holders, own: view.self, need, ownDisk };
+    const quorum = { keyspace, slot: at.slot, replicas, own: view.self, need, ownDisk };
     const options = { at, deadlineMs, batches: this.stores, ...quorum };
     return new ReplicatedWrite(this.#context, applied, options).run().then((outcome) => {
       if (outcome.kind !== 'ok') return { kind: 'indeterminate' };

@@ -168,7 +168,7 @@ export class BatchResponder {
  * node.
  */
 export function isStray(view: ClusterView, keyspace: Keyspace, slot: Slot): boolean {
-  return view.epoch > 1 && view.isSettled && !view.holders(keyspace, slot).includes(view.self);
+  return view.epoch > 1 && view.isSettled && !view.replicas(keyspace, slot).includes(view.self);
 }
 
 export function slotNotHeldError(): KvorumError {

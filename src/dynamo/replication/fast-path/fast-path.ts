@@ -230,7 +230,7 @@ export class FastPath implements FastPathRequests {
     if (rules.keyspace.isLinearizable || view.isOverruled(key.keyspace)) return undefined;
     const set = this.sets.setOf(rules, key);
     // A node that has just started would skip live primaries and rely on its stale copy.
-    return set?.hasUnknownHolder || rebuild.isRebuilding(key) ? undefined : set;
+    return set?.hasUnknownReplica || rebuild.isRebuilding(key) ? undefined : set;
   }
 
   #accept(route: 'local' | 'forwarded'): true {

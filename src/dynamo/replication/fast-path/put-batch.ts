@@ -208,8 +208,8 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
 
   mayShareKeysWith(other: PutBatch): boolean {
     if (this.receipt.epoch !== other.receipt.epoch) return true;
-    const ours = this.#options.holders;
-    const theirs = other.#options.holders;
+    const ours = this.#options.replicas;
+    const theirs = other.#options.replicas;
     return ours === theirs || ours.every((member) => theirs.includes(member));
   }
 
@@ -270,15 +270,15 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
     this.#state = 'sent';
     const { context } = this;
     const { view } = context;
-    const { absent, holders, keyspace, primaries } = this.#options;
+    const { absent, replicas, keyspace, primaries } = this.#options;
     const down = absent.length === 0 ? absent : absent.filter((member) => !view.isAlive(member));
-    const others = holders.filter((member) => member !== view.self && !down.includes(member));
+    const others = replicas.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
     this.sendToPrimaries(others, via);
     // The records that detect a restored disk reach the disk with this batch, at no extra sync.
     context.rollback.shareSync();
     // If the slots are migrating, their new primaries wait for this batch before they serve them.
-    if (holders !== primaries) context.primarySwitch.addWrite(this.#whenAllEnded());
+    if (replicas !== primaries) context.primarySwitch.addWrite(this.#whenAllEnded());
     this.#durable = this.#whenDurable();
     this.awaitLocalCopy(this.#durable);
     // Contact the fallbacks of down replicas immediately, so that these requests share frames with
@@ -512,10 +512,10 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
     const request = before === undefined ? blind : { ...blind, before };
     const durable = this.#durable ?? this.#whenDurable();
     const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
-    const { need, holders, isExclusive, primaries } = this.#options;
+    const { need, replicas, isExclusive, primaries } = this.#options;
     const { deadlineMs } = this;
     const isAcknowledged = this.#isConfirmed;
-    const sent = { need, holders, primaries, deadlineMs, isAcknowledged, isExclusive };
+    const sent = { need, replicas, primaries, deadlineMs, isAcknowledged, isExclusive };
     const { write, outcome } = this.#dependencies.coordinator.resumePut(request, applied, sent);
     this.#addUnbatched(index, write);
     for (const member of this.#confirmed) write.onResponse(member, { kind: 'stored', context });

@@ -65,7 +65,7 @@ export interface Rules {
  */
 export interface ReplicaSet extends PutBatchOptions, BatchQueue {
   readonly rules: Rules;
-  /** The replicas that serve reads. They equal `holders` unless the slots are migrating. */
+  /** The replicas that serve reads. They equal `replicas` unless the slots are migrating. */
   readonly primaries: readonly MemberIndex[];
   /** Number of responses that a read needs, including this node's. */
   readonly r: number;
@@ -84,7 +84,7 @@ export interface ReplicaSet extends PutBatchOptions, BatchQueue {
   /** Whether enough replicas and fallbacks accept write batches. */
   isWritable: boolean;
   /** Whether a replica seems down only because this node has just started. */
-  hasUnknownHolder: boolean;
+  hasUnknownReplica: boolean;
 }
 
 /** A receipt that names this node and the members that have confirmed its local copies. */
@@ -148,16 +148,16 @@ export class ReplicaSets {
   /** Determines which members can serve requests in the current tick. */
   refresh(set: ReplicaSet): void {
     const { view } = this.#context;
-    const { absent, holders } = set;
+    const { absent, replicas } = set;
     let hasAbsent = false;
     set.tick = this.#scheduler.tick;
     this.#scheduler.awaitTickEnd();
-    set.hasUnknownHolder = false;
-    for (const member of holders) {
+    set.hasUnknownReplica = false;
+    for (const member of replicas) {
       const isAbsent = this.#isAbsent(member);
       if (isAbsent !== absent.includes(member)) this.#resetLater();
       if (isAbsent) hasAbsent = true;
-      if (!view.isAlive(member)) set.hasUnknownHolder ||= view.isUnknown(member);
+      if (!view.isAlive(member)) set.hasUnknownReplica ||= view.isUnknown(member);
     }
     set.isWritable = !hasAbsent || this.#isWritableWithoutAbsent(set);
     set.readable = undefined;
@@ -195,9 +195,9 @@ export class ReplicaSets {
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     const primaries = view.primaries(keyspace, slot);
     if (!primaries.includes(view.self)) return NO_SET;
-    const holders = view.holders(keyspace, slot);
-    const isMoving = holders !== primaries;
-    const absent = holders.filter((member) => this.#isAbsent(member));
+    const replicas = view.replicas(keyspace, slot);
+    const isMoving = replicas !== primaries;
+    const absent = replicas.filter((member) => this.#isAbsent(member));
     const hasOnlyPrimaries = !isMoving && absent.length === 0;
     const known = hasOnlyPrimaries ? rules.setOfPrimaries.get(primaries) : undefined;
     if (known !== undefined) return known;
@@ -221,7 +221,7 @@ export class ReplicaSets {
     const home = view.dataCenterOf(view.self);
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     const primaries = view.primaries(keyspace, slot);
-    const holders = view.holders(keyspace, slot);
+    const replicas = view.replicas(keyspace, slot);
     const [clause = { needed: Number.POSITIVE_INFINITY }] =
       defaultRequirement(keyspace, 'R', home) ?? [];
     const others = primaries
@@ -231,7 +231,7 @@ export class ReplicaSets {
       return localFirst(view, [...others.slice(first), ...others.slice(0, first)]);
     });
     let need = defaultRequirement(keyspace, 'W', home) ?? [];
-    const other = holders === primaries ? undefined : view.otherSide(keyspace, slot);
+    const other = replicas === primaries ? undefined : view.otherSide(keyspace, slot);
     if (other !== undefined) {
       const needThere = defaultRequirement(other.keyspace, 'W', home) ?? [];
       need = [
@@ -244,12 +244,12 @@ export class ReplicaSets {
       keyspace,
       slot,
       primaries,
-      holders,
+      replicas,
       absent,
       own: view.self,
       ownDisk: this.#coordinator.ownDisk,
       need,
-      isExclusive: this.#coordinator.isExclusivePut({ holders, keyspace }, need),
+      isExclusive: this.#coordinator.isExclusivePut({ replicas, keyspace }, need),
       r: clause.needed,
       hasSubstitutes: clause.orMajority !== undefined,
       orders,
@@ -257,7 +257,7 @@ export class ReplicaSets {
       tick: -1,
       readable: undefined,
       isWritable: false,
-      hasUnknownHolder: false,
+      hasUnknownReplica: false,
       gets: undefined,
       puts: undefined,
       window: rules.window,
@@ -276,10 +276,10 @@ export class ReplicaSets {
   }
 
   /** Whether the quorum is reachable without the absent replicas. */
-  #isWritableWithoutAbsent({ holders, keyspace, need, primaries, slot }: ReplicaSet): boolean {
+  #isWritableWithoutAbsent({ replicas, keyspace, need, primaries, slot }: ReplicaSet): boolean {
     const { view } = this.#context;
     const at = { keyspace: keyspace.number, slot, key: NO_BYTES };
-    const located = { keyspace, at, primaries, holders };
+    const located = { keyspace, at, primaries, replicas };
     return listAttainable(view, located, need).every((clause) => {
       const isReachable = availableFor(view, located, clause).got >= clause.needed;
       return isReachable && !lacksRoom(view, located, clause);

@@ -14,7 +14,7 @@ import type { GroupLease } from '../replica/leases/group-lease.ts';
 import { WriteDelays } from './write-delays.ts';
 
 /** After a leaseholder has delayed a write for long, the group gets no lease for this time. */
-const LATE_HOLDER_PAUSE_MS = 2_000;
+const LATE_LEASEHOLDER_PAUSE_MS = 2_000;
 /**
  * A node does not ask for this time after a member has reported as many reads. So with clients on
  * all nodes, only one node keeps asking.
@@ -81,7 +81,7 @@ export class Grantor {
         const nowMs = clock.monotonicMs();
         events.late += 1;
         delays.record({ sinceMs: nowMs - waitedMs, leaseholderMs: waitedMs, otherMs: 0 });
-        group.grantsFromMs = nowMs + LATE_HOLDER_PAUSE_MS;
+        group.grantsFromMs = nowMs + LATE_LEASEHOLDER_PAUSE_MS;
       }
       group.grant = undefined;
       replica.leases.update(group);

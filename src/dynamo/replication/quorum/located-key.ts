@@ -26,7 +26,7 @@ export interface LocatedKey {
    * The nodes that must receive writes of the key. During a slot migration, these include pending
    * replicas as well as the primaries.
    */
-  readonly holders: readonly MemberIndex[];
+  readonly replicas: readonly MemberIndex[];
 }
 
 /**
@@ -52,12 +52,12 @@ export function listAttainable(
 /** Whether too many of the nodes that `clause` counts have announced that they reject writes. */
 export function lacksRoom(view: ClusterView, located: LocatedKey, clause: Clause): boolean {
   const hasRoom = (member: MemberIndex) => member === view.self || !view.rejectsWrites(member);
-  const holders = located.holders.filter((member) => countsTowardClause(clause, view, member));
-  const able = holders.filter((member) => view.isAlive(member) && hasRoom(member));
+  const replicas = located.replicas.filter((member) => countsTowardClause(clause, view, member));
+  const able = replicas.filter((member) => view.isAlive(member) && hasRoom(member));
   if (able.length >= clause.needed) return false;
   const { at, keyspace } = located;
   const fallbacks = availableFallbacks(view, keyspace, at.slot, clause.dataCenter).filter(hasRoom);
-  const own = !located.holders.includes(view.self) && isInDataCenter(clause, view) ? 1 : 0;
+  const own = !located.replicas.includes(view.self) && isInDataCenter(clause, view) ? 1 : 0;
   return able.length + own + [...fallbacks].length < clause.needed;
 }
 
@@ -71,24 +71,25 @@ export function takeFallback(fallbacks: IteratorObject<MemberIndex>, tried: Memb
 /** Whether this node is a fallback of the key that reaches R primaries, with R a majority. */
 export function isFallbackWithPrimaries(view: ClusterView, at: KeyAt): boolean {
   const keyspace = view.keyspace(at.keyspace, at.slot);
-  if (view.holders(keyspace, at.slot).includes(view.self) || !readsMajority(keyspace)) return false;
+  if (view.replicas(keyspace, at.slot).includes(view.self) || !readsMajority(keyspace))
+    return false;
   const primaries = view.primaries(keyspace, at.slot);
   const need = defaultRequirement(keyspace, 'R', view.dataCenterOf(view.self)) ?? [];
   return need.every((clause) => countAlive(view, primaries, clause) >= clause.needed);
 }
 
 function countAvailable(view: ClusterView, located: LocatedKey, clause: Clause): number {
-  const { keyspace, at, holders } = located;
+  const { keyspace, at, replicas } = located;
   const { dataCenter } = clause;
   const { copies } = keyspace;
-  const alive = countAlive(view, holders, clause);
-  const maximum = holders.filter((member) => countsTowardClause(clause, view, member)).length;
+  const alive = countAlive(view, replicas, clause);
+  const maximum = replicas.filter((member) => countsTowardClause(clause, view, member)).length;
   if (alive === maximum) return alive;
   if (dataCenter === undefined && copies !== undefined) {
     const each = Object.keys(copies).map((name) => ({ ...clause, dataCenter: name }));
     return each.reduce((sum, there) => sum + countAvailable(view, located, there), 0);
   }
-  const own = !holders.includes(view.self) && isInDataCenter(clause, view) ? 1 : 0;
+  const own = !replicas.includes(view.self) && isInDataCenter(clause, view) ? 1 : 0;
   const others = [...availableFallbacks(view, keyspace, at.slot, dataCenter)];
   return Math.min(maximum, alive + own + others.length);
 }

@@ -32,7 +32,7 @@ async function readOf(seen: StoredObject, sent: StoredObject) {
   const primaries = [0, 1];
   const context = testContext({
     view: {
-      ...{ self: 0, memberCount: 2, primaries: () => primaries, holders: () => primaries },
+      ...{ self: 0, memberCount: 2, primaries: () => primaries, replicas: () => primaries },
       ...{ fallbacks: () => [], dataCenterOf: () => 'dc1', isAlive: () => true },
       isSlow: () => false,
       keyspace: () => DEFAULT_KEYSPACE,

@@ -402,7 +402,7 @@ class VersionCollector extends ResponseCollector {
     this.#own = replica.objectOf(at, bytes);
     // The slot's primaries have changed since the request arrived. If any new primary is alive,
     // only the new primaries count.
-    const isFormer = !isPrimary && view.holders(keyspace, at.slot).includes(view.self);
+    const isFormer = !isPrimary && view.replicas(keyspace, at.slot).includes(view.self);
     if (isFormer && view.firstLivePrimary(keyspace, at.slot) !== undefined) return;
     if (rebuild.isRebuilding(at)) quorum.addRebuilding(view.self, this.#own);
     else quorum.addVersion(view.self, this.#own);

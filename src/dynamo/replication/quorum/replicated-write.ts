@@ -64,7 +64,7 @@ export class ReplicatedWrite extends SloppyQuorumWrite<StoreReport> {
     this.deadlineMs = options.deadlineMs;
     this.#localWrite = localWrite;
     this.#options = options;
-    this.#others = options.holders.filter((member) => member !== options.own);
+    this.#others = options.replicas.filter((member) => member !== options.own);
     this.#isUnanimous =
       hasEarlierIncarnations(localWrite.context) &&
       localWrite.object[0] !== TABLE_FORMAT &&
@@ -177,7 +177,7 @@ export class ReplicatedWrite extends SloppyQuorumWrite<StoreReport> {
   async #closeIncarnations(): Promise<void> {
     const { replica, requestMs, view } = this.context;
     const others = this.#others;
-    const primaries = this.#options.holders.map((member) => view.nodeNumber(member));
+    const primaries = this.#options.replicas.map((member) => view.nodeNumber(member));
     const confirmation = { confirmed: this.#localWrite.context, primaries };
     try {
       const object = await replica.closeIncarnations(this.request, confirmation);

@@ -48,7 +48,7 @@ export class RequestPlacement {
   locatedAt(keyspace: Keyspace, at: KeyAt): LocatedKey {
     const { view } = this.#context;
     const primaries = view.primaries(keyspace, at.slot);
-    return { keyspace, at, primaries, holders: view.holders(keyspace, at.slot) };
+    return { keyspace, at, primaries, replicas: view.replicas(keyspace, at.slot) };
   }
 
   isPrimary({ primaries }: LocatedKey): boolean {
@@ -76,7 +76,7 @@ export class RequestPlacement {
    */
   acceptsForwarded(located: LocatedKey): boolean {
     const { view } = this.#context;
-    return this.mayCoordinate(located) && !located.holders.some((each) => view.isUnknown(each));
+    return this.mayCoordinate(located) && !located.replicas.some((each) => view.isUnknown(each));
   }
 
   /** Whether the outcome depends on the old value and another node is the first live primary. */
@@ -150,11 +150,11 @@ export class RequestPlacement {
 
   /** Whether a put without a context is exclusive, if this node coordinates it as a primary. */
   isExclusivePut(
-    { holders, keyspace }: Pick<LocatedKey, 'holders' | 'keyspace'>,
+    { replicas, keyspace }: Pick<LocatedKey, 'replicas' | 'keyspace'>,
     need: QuorumRequirement,
   ): boolean {
     const { view } = this.#context;
-    return isExclusivePut(keyspace, need, (clause) => countAlive(view, holders, clause));
+    return isExclusivePut(keyspace, need, (clause) => countAlive(view, replicas, clause));
   }
 
   /** Returns the outcome of a write that must not run without the log, or else undefined. */

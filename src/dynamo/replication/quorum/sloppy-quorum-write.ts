@@ -43,7 +43,7 @@ export interface SloppyQuorumOptions {
   /** The slot whose fallbacks are used. For a batch, it is any one of the batch's slots. */
   readonly slot: Slot;
   /** The primaries, including both old and new primaries during a slot migration. */
-  readonly holders: readonly MemberIndex[];
+  readonly replicas: readonly MemberIndex[];
   /** The primary that this node counts as. It is another member only if this node is a fallback. */
   readonly own: MemberIndex;
   readonly need: QuorumRequirement;
@@ -81,15 +81,15 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
     const { view } = context;
     this.context = context;
     this.#options = options;
-    this.quorum = new WriteQuorum(options.need, options.holders, view, options.own === view.self);
+    this.quorum = new WriteQuorum(options.need, options.replicas, view, options.own === view.self);
     this.receipt = new GrowingReceipt(this.quorum, options.keyspace.durability, view);
   }
 
   /** A write that the near replicas can decide waits behind the writes that need the link. */
   get priority(): Priority {
     const { view } = this.context;
-    const { holders, need } = this.#options;
-    const near = holders.filter((member) => areLocal(view, [member]) && view.isAlive(member));
+    const { replicas, need } = this.#options;
+    const near = replicas.filter((member) => areLocal(view, [member]) && view.isAlive(member));
     return this.#leaseholderFirst === undefined && isMetBy(need, near, view)
       ? 'deferred'
       : 'urgent';
@@ -210,7 +210,7 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   protected sparesLinkTo(primary: MemberIndex): boolean {
     const { view } = this.context;
     if (areLocal(view, [primary])) return false;
-    const hasNeighbour = listNeighbours(view, primary, this.#options.holders).length > 0;
+    const hasNeighbour = listNeighbours(view, primary, this.#options.replicas).length > 0;
     if (!view.isAlive(primary) && !hasNeighbour) return false;
     return this.isDecided() || this.priority === 'deferred';
   }

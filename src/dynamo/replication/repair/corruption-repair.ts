@@ -291,7 +291,7 @@ export class CorruptionRepairer {
   /** The removals that a damaged table has retained do not come back from other replicas. */
   #recordLostRemovals(keyspace: Keyspace, slots: readonly Slot[]): void {
     const { rollback, view } = this.#context;
-    const isHeld = (slot: Slot) => view.holders(keyspace, slot).includes(view.self);
+    const isHeld = (slot: Slot) => view.replicas(keyspace, slot).includes(view.self);
     if (this.retainsRemovals(keyspace) && slots.some(isHeld)) rollback.invalidatePositions();
   }
 
@@ -312,7 +312,7 @@ export class CorruptionRepairer {
       if (restorable.every((digest) => digest === undefined)) continue;
       await actor.renewed();
       const mustDrop = (slot: Slot) => {
-        const isHeld = view.holders(keyspace, slot).includes(view.self);
+        const isHeld = view.replicas(keyspace, slot).includes(view.self);
         return !isHeld || this.#toDrop.has(nameOf(keyspace, slot));
       };
       const toKeep = some.filter((slot, index) => restorable[index] && !mustDrop(slot));
@@ -340,7 +340,7 @@ export class CorruptionRepairer {
       if (lockedSlots.has(slot)) return false;
       if (isSameDigest(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST))
         return true;
-      return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
+      return hints.isEmpty && !view.replicas(keyspace, slot).includes(view.self);
     });
   }
 
@@ -411,7 +411,7 @@ export class CorruptionRepairer {
     const lockedSlots = replica.writtenSlots.lockedSlots(keyspace.number);
     const slots: Slot[] = [];
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (view.holders(keyspace, slot).includes(view.self)) continue;
+      if (view.replicas(keyspace, slot).includes(view.self)) continue;
       const isEmpty = isSameDigest(
         this.#digestOf({ keyspace: keyspace.number, slot }),
         EMPTY_DIGEST,

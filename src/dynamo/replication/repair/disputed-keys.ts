@@ -26,7 +26,7 @@ export async function findDisputedKeys(
   const at = { keyspace: keyspace.number, slot };
   const from = view.nodeNumber(member);
   const disputed = new Map<string, SlotKey>();
-  for (const third of view.holders(keyspace, slot)) {
+  for (const third of view.replicas(keyspace, slot)) {
     if (third === view.self || third === member || !view.isAlive(third)) continue;
     const request = {
       kind: 'read-sync-points',

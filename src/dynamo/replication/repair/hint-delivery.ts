@@ -146,10 +146,10 @@ export class HintDelivery {
    */
   #recipients({ at, target }: Hint): readonly MemberIndex[] {
     const { view } = this.#context;
-    const holders = view.holders(view.keyspace(at.keyspace, at.slot), at.slot);
+    const replicas = view.replicas(view.keyspace(at.keyspace, at.slot), at.slot);
     const member = view.memberNumbered(target);
-    if (member !== undefined && holders.includes(member)) return [member];
-    return holders.filter((holder) => holder !== view.self);
+    if (member !== undefined && replicas.includes(member)) return [member];
+    return replicas.filter((each) => each !== view.self);
   }
 
   /**

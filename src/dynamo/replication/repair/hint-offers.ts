@@ -72,7 +72,7 @@ export class HintOffers {
     const { clock, replica, view } = this.#context;
     const found = await readVersionBytes(this.#context, at);
     // The two nodes have different topologies, and this node may drop its copy.
-    if (!view.holders(view.keyspace(at.keyspace), at.slot).includes(view.self)) return 'deferred';
+    if (!view.replicas(view.keyspace(at.keyspace), at.slot).includes(view.self)) return 'deferred';
     const own = found ? readVersion(new ByteReader(found)) : replica.objectOf(at, undefined);
     if (mergeObjects(own, offered) === own) return 'taken';
     const hash = crc32(at.key) + 2 ** 32 * at.keyspace;

@@ -119,7 +119,7 @@ export class LinkHints {
   /** Whether the hint names a replica of its key in this data center. */
   isResponsibleFor({ at, target }: Hint): boolean {
     const member = this.#context.view.memberNumbered(target);
-    return member !== undefined && this.#listReplicas(at).includes(member);
+    return member !== undefined && this.#listFarReplicas(at).includes(member);
   }
 
   /**
@@ -179,14 +179,14 @@ export class LinkHints {
     return members.filter((member) => view.dataCenterOf(member) === this.#dataCenter);
   }
 
-  #listHolders({ keyspace, slot }: KeyAt): readonly MemberIndex[] {
+  #listReplicas({ keyspace, slot }: KeyAt): readonly MemberIndex[] {
     const { view } = this.#context;
-    return view.holders(view.keyspace(keyspace, slot), slot);
+    return view.replicas(view.keyspace(keyspace, slot), slot);
   }
 
-  #listReplicas(at: KeyAt): MemberIndex[] {
+  #listFarReplicas(at: KeyAt): MemberIndex[] {
     const { view } = this.#context;
-    return this.#listHolders(at).filter((each) => view.dataCenterOf(each) === this.#dataCenter);
+    return this.#listReplicas(at).filter((each) => view.dataCenterOf(each) === this.#dataCenter);
   }
 
   #isReachable(member: MemberIndex): boolean {
@@ -195,12 +195,12 @@ export class LinkHints {
 
   #mayOffer(at: KeyAt): boolean {
     const { view } = this.#context;
-    return view.hasRelease(CATCH_UP_RELEASE) && this.#listHolders(at).includes(view.self);
+    return view.hasRelease(CATCH_UP_RELEASE) && this.#listReplicas(at).includes(view.self);
   }
 
   #mayDeliver({ at, target }: Hint): boolean {
     const member = this.#context.view.memberNumbered(target) as MemberIndex;
-    const receivers = this.#mayOffer(at) ? this.#listReplicas(at) : [member];
+    const receivers = this.#mayOffer(at) ? this.#listFarReplicas(at) : [member];
     return receivers.some((each) => this.#isReachable(each));
   }
 
@@ -241,7 +241,7 @@ export class LinkHints {
    */
   async #claimHints({ at, target }: Hint): Promise<KeyHints> {
     const { replica, view } = this.#context;
-    const others = this.#listReplicas(at).map((member) => view.nodeNumber(member));
+    const others = this.#listFarReplicas(at).map((member) => view.nodeNumber(member));
     const claimed = await replica.hinted.claimHints(at, target, others);
     return new Map(claimed.map((hint) => [view.memberNumbered(hint.target) as MemberIndex, hint]));
   }
@@ -266,7 +266,7 @@ export class LinkHints {
     if (verdict === 'taken') return new Map(targets.map((target) => [target, version.context]));
     const isUnderWay = !targets.includes(delegate) && this.#mayBeUnderWay(sinceMs);
     if (verdict === 'deferred' || isUnderWay) return new Map<MemberIndex, VersionVector>();
-    const neighbours = listNeighbours(view, delegate, this.#listReplicas(at));
+    const neighbours = listNeighbours(view, delegate, this.#listFarReplicas(at));
     const members = [...new Set([delegate, ...targets, ...neighbours])];
     return await this.#sendCopy({ at, targets, members });
   }
@@ -288,7 +288,7 @@ export class LinkHints {
       const isDoubtful = this.#failedBefore.has(member) || view.rejectsWrites(member);
       return 2 * Number(isDoubtful) + Number(targets.includes(member));
     };
-    const reachable = this.#listReplicas(at).filter((member) => this.#isReachable(member));
+    const reachable = this.#listFarReplicas(at).filter((member) => this.#isReachable(member));
     return reachable.sort((one, other) => rankOf(one) - rankOf(other))[0];
   }
 

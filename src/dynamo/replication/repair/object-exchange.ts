@@ -120,7 +120,7 @@ export class ObjectExchange {
   #mayStore(keyspace: Keyspace, at: KeyAt, bytes: number): boolean {
     const { rebuild, transferRoom, view } = this.#context;
     // A comparison can outlast a topology, for example if a migration is cancelled.
-    if (!view.holders(keyspace, at.slot).includes(view.self)) return false;
+    if (!view.replicas(keyspace, at.slot).includes(view.self)) return false;
     return !rebuild.isRebuilding(at) || transferRoom.admit(at, bytes);
   }
 

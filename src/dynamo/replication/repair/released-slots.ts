@@ -58,7 +58,7 @@ async function dropInKeyspace(
       // In the meantime, hinted copies may have arrived, and the node may have regained slots.
       const written = replica.writtenSlots.slotsOf(record);
       const slots = free.slice(from, from + SLOTS_PER_TICK).filter((slot) => {
-        return !written.has(slot) && !view.holders(keyspace, slot).includes(view.self);
+        return !written.has(slot) && !view.replicas(keyspace, slot).includes(view.self);
       });
       dropSlots(context, purges, keyspace, slots, 'release');
       dropped += slots.length;

@@ -26,10 +26,10 @@ export async function restorableDigest(
 ): Promise<Digest | undefined> {
   const { engine, view } = context;
   const keyspace = view.keyspace(at.keyspace);
-  const holders = view.holders(keyspace, at.slot);
-  const others = holders.filter((member) => member !== view.self);
+  const replicas = view.replicas(keyspace, at.slot);
+  const others = replicas.filter((member) => member !== view.self);
   const readers = view.primaries(keyspace, at.slot).filter((member) => member !== view.self);
-  const isOwner = others.length < holders.length;
+  const isOwner = others.length < replicas.length;
   const members: MemberIndex[] = [];
   for (const member of others) {
     const copy = new RemoteCopy(context, member, at);

@@ -242,9 +242,9 @@ export class SyncTimes {
 
   #inSyncMs(keyspace: Keyspace, slot: Slot): number | undefined {
     const { self } = this.#view;
-    const holders = this.#view.holders(keyspace, slot);
-    if (holders.length < 2 || !holders.includes(self)) return undefined;
-    const others = holders.map((member) => {
+    const replicas = this.#view.replicas(keyspace, slot);
+    if (replicas.length < 2 || !replicas.includes(self)) return undefined;
+    const others = replicas.map((member) => {
       const { commonMs, exceptions } = this.#timesOf(keyspace, member);
       return member === self ? Number.POSITIVE_INFINITY : (exceptions.get(slot) ?? commonMs);
     });

@@ -112,7 +112,7 @@ export class HintedCopies {
  * fallback. Returns undefined if this node is a replica, and so keeps its copy.
  */
 export function listOtherReplicas(view: ClusterView, { at, target }: Hint): number[] | undefined {
-  const holders = view.holders(view.keyspace(at.keyspace, at.slot), at.slot);
-  if (holders.includes(view.self)) return undefined;
-  return holders.map((each) => view.nodeNumber(each)).filter((number) => number !== target);
+  const replicas = view.replicas(view.keyspace(at.keyspace, at.slot), at.slot);
+  if (replicas.includes(view.self)) return undefined;
+  return replicas.map((each) => view.nodeNumber(each)).filter((number) => number !== target);
 }

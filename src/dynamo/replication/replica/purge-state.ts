@@ -94,17 +94,17 @@ function bystandersOf({ view }: BaseContext): BystandersOf {
   return ({ keyspace, slot }: SlotAt) => {
     const configured = view.keyspaces.find(({ number }) => number === keyspace);
     if (configured === undefined) return undefined;
-    const holders = view.holders(configured, slot);
-    if (!holders.includes(view.self)) return undefined;
+    const replicas = view.replicas(configured, slot);
+    if (!replicas.includes(view.self)) return undefined;
     // After slots have moved, former primaries may have created dots too.
     if (view.epoch > 1) return NO_MEMBERS;
-    let numbers = known.get(configured)?.get(holders);
+    let numbers = known.get(configured)?.get(replicas);
     if (numbers === undefined) {
-      const writers = [...holders, ...fallbackCoordinators(view, configured, slot)];
+      const writers = [...replicas, ...fallbackCoordinators(view, configured, slot)];
       const members = Array.from({ length: view.memberCount }, (_, member) => member);
       const others = members.filter((member) => !writers.includes(member));
       numbers = others.map((member) => view.nodeNumber(member));
-      known.get(configured)?.set(holders, numbers);
+      known.get(configured)?.set(replicas, numbers);
     }
     return numbers;
   };

@@ -613,8 +613,8 @@ export class Replica {
     const bytes = merged.siblings.reduce((sum, { value }) => sum + value.length, 0);
     if (bytes <= keyspace.limits.objectBytesMax) return merged;
     const { view } = this.#context;
-    const isHolder = view.holders(keyspace, at.slot).includes(view.self);
-    return isHolder ? this.#builder.discardHidden(merged) : merged;
+    const isReplica = view.replicas(keyspace, at.slot).includes(view.self);
+    return isReplica ? this.#builder.discardHidden(merged) : merged;
   }
 }
 

@@ -127,8 +127,8 @@ export class StaleWriteGuard {
    */
   erasedTimeOf(keyspace: Keyspace, at: KeyAt, positions?: PositionTimes): HybridTime {
     const { rebuild, view, watermarks } = this.#context;
-    const isHolder = view.holders(keyspace, at.slot).includes(view.self);
-    if (!isHolder || rebuild.isRebuilding(at)) return fromMillis(view.wallMs());
+    const isReplica = view.replicas(keyspace, at.slot).includes(view.self);
+    if (!isReplica || rebuild.isRebuilding(at)) return fromMillis(view.wallMs());
     const mayHaveForgotten = keyspace.isLinearizable || watermarks.coveredTime(at) > 0;
     const beforeStart = mayHaveForgotten ? this.#startTime : 0;
     const recorded = toTime(this.#erased.lastTimeOf(keyspace, at), { keyspace, positions });

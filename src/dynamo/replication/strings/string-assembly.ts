@@ -128,10 +128,10 @@ export class StringAssembly {
   #listSources(): MemberIndex[] {
     const { view } = this.#context;
     const { at, keyspace } = this.#options;
-    const holders = localFirst(view, view.holders(keyspace, at.slot));
+    const replicas = localFirst(view, view.replicas(keyspace, at.slot));
     const rankOf = (member: MemberIndex) =>
       member === view.self ? 0 : view.isAlive(member) ? 1 : 2;
-    return holders
+    return replicas
       .filter((member) => !this.#outstanding.has(member))
       .sort((a, b) => rankOf(a) - rankOf(b));
   }

@@ -389,7 +389,7 @@ export class TombstoneCollector {
     if (this.#options.member.isInPurge(slot, nowMs)) return RETRY_INTERVALS;
     if (this.#context.replica.loads.isHeld(slot.keyspace)) return RETRY_INTERVALS;
     // A fallback removes its copies when their owners have them, so it purges nothing.
-    if (!view.holders(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
+    if (!view.replicas(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
     const primaries = view.primaries(keyspace, slot.slot);
     const rank = primaries.indexOf(view.self);
     if (rank < 0 || view.otherSide(keyspace, slot.slot) !== undefined) return RETRY_INTERVALS;

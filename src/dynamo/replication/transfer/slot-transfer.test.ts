@@ -389,7 +389,7 @@ test('a node fetches and stores no further keys of the slots that it has given u
   let storedCount = 0;
   scenario.beforeRequest(({ kind }) => {
     if (kind !== 'read-object' || ++fetchCount !== 100) return;
-    t.mock.method(receiver.context.view, 'holders', () => [1]);
+    t.mock.method(receiver.context.view, 'replicas', () => [1]);
     storedCount = receiver.engine.countIn(WHOLE_KEYSPACE);
   });
   await world.settle(receiver.comparison.run({ ...WHOLE_KEYSPACE, keyspace: KEYSPACE, member: 1 }));

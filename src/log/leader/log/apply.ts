@@ -80,7 +80,7 @@ export class Applier {
     // If the slot has moved away since, its new replicas have received the object from the leader.
     const isGone =
       view.epoch > step.epoch &&
-      !view.holders(view.keyspace(key.keyspace), key.slot).includes(view.self);
+      !view.replicas(view.keyspace(key.keyspace), key.slot).includes(view.self);
     if (isGone) return;
     const result = replica.tryMergeLogged(key, value, excerpt);
     if (result === 'merged') return;

@@ -27,5 +27,5 @@ function isMigrating(view: ClusterView, { keyspace: number, slot }: KeySpan): bo
   const keyspace = view.keyspace(number, slot);
   const { n, r } = view.keyspace(number);
   if (keyspace.n !== n || keyspace.r !== r) return true;
-  return view.holders(keyspace, slot) !== view.primaries(keyspace, slot);
+  return view.replicas(keyspace, slot) !== view.primaries(keyspace, slot);
 }

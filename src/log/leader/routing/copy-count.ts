@@ -71,7 +71,7 @@ export async function awaitHomeCopies(
 ): Promise<boolean> {
   const { clock, view } = dependencies.context;
   const { promise, resolve } = Promise.withResolvers<boolean>();
-  const holders: MemberIndex[] = [];
+  const replicas: MemberIndex[] = [];
   let isOver = false;
   const follow = async (member: MemberIndex) => {
     // A member that has just restarted, or that was silent for a moment, is asked again.
@@ -79,8 +79,8 @@ export async function awaitHomeCopies(
       await sleep(clock, PAUSE_MS.max);
     }
     if (isOver) return;
-    holders.push(member);
-    if (hasCopies(view, need, holders)) resolve(true);
+    replicas.push(member);
+    if (hasCopies(view, need, replicas)) resolve(true);
   };
   const isNear = (member: MemberIndex) =>
     view.dataCenterOf(member) === view.dataCenterOf(view.self);

@@ -121,7 +121,7 @@ class CborParser {
     return array;
   }
 
-  /** Returns whether a step is over. Throws if the document has too many values. */
+  /** Counts the value, and returns whether to yield. Throws if there are too many values. */
   #countValue(value: Json): boolean {
     this.#count.add(value);
     if (!this.#count.takeStep()) return false;

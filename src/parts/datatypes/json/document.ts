@@ -113,7 +113,7 @@ export class JsonDocument {
     return copy;
   }
 
-  /** Returns whether a step is over. */
+  /** Counts the value, and returns whether to yield. */
   #countAdded(value: Json): boolean {
     this.#added.add(value);
     this.#added.check();

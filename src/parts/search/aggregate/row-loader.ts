@@ -3,7 +3,7 @@
 // The index holds the value by which each field is sorted (analysis.ts). That is the value itself,
 // unless it is cut, normalized, or the first element of a JSON array.
 
-import { toByteString } from '../../../base/byte-text.ts';
+import { encodeUtf8 } from '../../../base/byte-text.ts';
 import { asBuffer } from '../../../base/bytes.ts';
 import { printInSteps } from '../../datatypes/json/printer.ts';
 import { isContainer, type Json, JsonError } from '../../datatypes/json/value.ts';
@@ -112,7 +112,7 @@ export class RowLoader {
         }
       }
     } catch (error) {
-      if (error instanceof JsonError) refuse(toByteString(error.message));
+      if (error instanceof JsonError) refuse(encodeUtf8(error.message));
       throw error;
     }
     memory.add(-countedBytes);
@@ -162,12 +162,12 @@ function toSortValue(selection: readonly Json[]): Scalar | undefined {
   const value = (Array.isArray(first) ? first : selection).find((each) => each !== null);
   if (value === undefined || isContainer(value)) return undefined;
   return typeof value === 'string' || typeof value === 'boolean'
-    ? toByteString(`${value}`)
+    ? encodeUtf8(`${value}`)
     : Number(value);
 }
 
 function* convertJson(value: Json, checkBytes: (bytes: number) => void): Steps<Scalar> {
   if (isContainer(value)) return (yield* printInSteps(value, { checkBytes })).toString('latin1');
-  if (typeof value === 'string') return toByteString(value);
+  if (typeof value === 'string') return encodeUtf8(value);
   return value === null ? null : Number(value);
 }

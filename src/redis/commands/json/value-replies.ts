@@ -86,7 +86,7 @@ export class ValueReplies {
     return Array.isArray(value) ? entries.map(([, item]) => item) : map(entries);
   }
 
-  /** Returns whether a step is over. */
+  /** Counts the value, and returns whether to yield. */
   #count(item: Json): boolean {
     if (typeof item === 'string') this.#bytes += item.length;
     checkReplySize(this.#bytes, ++this.#items);

@@ -4,6 +4,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { toByteString } from '../../../base/byte-strings.ts';
+import { encodeUtf8 } from '../../../base/byte-text.ts';
 import { LOOP_BYTES_MAX } from '../../../base/bytes.ts';
 import { formatErrorWithFix } from '../../../base/errors.ts';
 import {
@@ -82,7 +83,7 @@ const NOT_ASCII = /[^\0-\x7f]/;
 export function toScriptValue(reply: Reply, protocol: Protocol): ScriptValue {
   if (reply === null) return protocol === 3 ? null : false;
   if (typeof reply === 'number' || typeof reply === 'bigint') return Number(reply);
-  if (typeof reply === 'string') return encodeUtf8(reply);
+  if (typeof reply === 'string') return encodeUnlessAscii(reply);
   if (isArray(reply)) return convertItems(reply, protocol);
   return isNode(reply) ? convertNode(reply, protocol) : toByteString(reply);
 }
@@ -99,11 +100,11 @@ function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
       const { kind, encoded, text } = reply;
       return {
         kind,
-        text: encoded?.toString('latin1', 1, encoded.length - 2) ?? encodeUtf8(text),
+        text: encoded?.toString('latin1', 1, encoded.length - 2) ?? encodeUnlessAscii(text),
       };
     }
     case 'verbatim': {
-      const text = encodeUtf8(reply.text);
+      const text = encodeUnlessAscii(reply.text);
       return isResp3 ? { kind: 'verbatim', text: `${reply.format ?? 'txt'}:${text}` } : text;
     }
     case 'boolean':
@@ -122,8 +123,8 @@ function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
   }
 }
 
-function encodeUtf8(text: string): string {
-  return NOT_ASCII.test(text) ? Buffer.from(text).toString('latin1') : text;
+function encodeUnlessAscii(text: string): string {
+  return NOT_ASCII.test(text) ? encodeUtf8(text) : text;
 }
 
 export function toBuffer(byteString: string): Buffer {

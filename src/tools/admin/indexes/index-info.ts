@@ -1,7 +1,7 @@
 // Reads the definition of an index from the reply to FT.INFO, in RESP2 or RESP3. The reply shows
 // neither PHONETIC nor TEMPORARY.
 
-import { toByteString } from '../../../base/byte-text.ts';
+import { encodeUtf8 } from '../../../base/byte-text.ts';
 import { refuse } from '../../../parts/search/option-reader.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import { listArguments, listVectorWords, type RedisField } from './redis-definition.ts';
@@ -111,5 +111,5 @@ function readRequired(properties: Properties, name: string): string {
 }
 
 function toWord(value: RespValue): string {
-  return Buffer.isBuffer(value) ? value.toString('latin1') : toByteString(String(value));
+  return Buffer.isBuffer(value) ? value.toString('latin1') : encodeUtf8(String(value));
 }

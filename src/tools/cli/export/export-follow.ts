@@ -4,7 +4,7 @@ import { hash, randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { basename, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import { toByteString } from '../../../base/byte-text.ts';
+import { encodeUtf8 } from '../../../base/byte-text.ts';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { errnoOf } from '../../../base/host/disk/node-disk-file.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
@@ -209,7 +209,7 @@ async function listIndexes(
   flags: FollowFlags,
 ): Promise<FeedHeader['indexes']> {
   if (flags.indexes === false || flags.keysOnly) return undefined;
-  const wanted = toByteString(flags.prefix ?? '');
+  const wanted = encodeUtf8(flags.prefix ?? '');
   const overlaps = ({ words }: MovedIndex) => {
     const { prefixes } = parseRecordedDefinition(words);
     return prefixes.some((prefix) => prefix.startsWith(wanted) || wanted.startsWith(prefix));

@@ -176,6 +176,10 @@ test('a member that has never met the original does not admit its copy', async (
   await s.start('x', 'x y z');
   await s.world.runFor(10_000);
   match(s.warningsOf('x'), /its member list has n3 at z/);
+  ok(s.node('x').addressGuard.isMuted);
+  equal(s.node('x').served().writes, 'none');
+  equal(s.node('c').topology.members.find(({ name }) => name === 'n1')?.peerAddress, 'a:9000');
+  equal(s.node('c').metrics().membersAlive, 1);
 });
 
 test('a member does not follow copies whose list has it elsewhere', async () => {

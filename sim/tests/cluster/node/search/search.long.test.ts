@@ -167,8 +167,8 @@ test('a node joins while the indexes change several times a second', async () =>
   await find('n2');
   const joining = cluster.join('n4');
   const hasJoined = () => {
-    const { placement, slotHolders } = nodeOf('n1').topology;
-    return slotHolders.length === 4 && placement.moving === undefined;
+    const { placement, slotOwners } = nodeOf('n1').topology;
+    return slotOwners.length === 4 && placement.moving === undefined;
   };
   for (const endMs = world.nowMs + 20_000; !hasJoined();) {
     ok(world.nowMs < endMs, 'the join has not ended');

@@ -40,7 +40,7 @@ async function startGrowingCluster(size = 3) {
 
 /** Whether the joining node must receive the writes of the key. */
 function isForNewcomer({ topology }: Node, key: string): boolean {
-  const holders = topology.holders(topology.keyspace(LINEAR.number), slotOf(Buffer.from(key)));
+  const holders = topology.replicas(topology.keyspace(LINEAR.number), slotOf(Buffer.from(key)));
   return holders.some((member) => topology.members[member]?.name === NEWCOMER);
 }
 

@@ -426,7 +426,7 @@ export class Controller {
     states: ReadonlyMap<MemberIndex, TopologyReply>,
   ): ReadonlySet<MemberIndex> | 'unknown' | undefined {
     const { clock, map } = this.#dependencies;
-    const { epoch, members, slotHolders } = map.topology;
+    const { epoch, members, slotOwners } = map.topology;
     const nowMs = clock.monotonicMs();
     const unreachable = new Set<MemberIndex>();
     let hasChanged = false;
@@ -436,7 +436,7 @@ export class Controller {
       const taken = states.get(index)?.taken ?? map.gossip.heartbeat(index).epoch;
       if (!isAwaited(member, taken)) {
         // Each step would renew the mark of a member that is back, and so keep it out.
-        const isBack = isPresent(member) && map.isAlive(index) && slotHolders.includes(index);
+        const isBack = isPresent(member) && map.isAlive(index) && slotOwners.includes(index);
         if (isBack && toleratesMissingReplicas(map.topology)) return 'unknown';
         if (isPresent(member)) unreachable.add(index);
         continue;
@@ -445,7 +445,7 @@ export class Controller {
         if (member.awayIn !== undefined) hasChanged = true;
         continue;
       }
-      if (!slotHolders.includes(index)) continue;
+      if (!slotOwners.includes(index)) continue;
       if (nowMs - (this.#downSinceMs.get(index) ?? nowMs) < UNREACHABLE_MS) return 'unknown';
       unreachable.add(index);
       hasChanged = true;
@@ -599,13 +599,11 @@ function isLostIn({ members }: AgreedTopology, member: MemberIndex): boolean {
  * Whether some of the nodes that autoscaling has ordered have joined, but not all. A new machine is
  * expected to bring as many processes as the other machines have.
  */
-function isPartlyGrown({ members, slotHolders, wanted = 0 }: PlacedTopology): boolean {
+function isPartlyGrown({ members, slotOwners, wanted = 0 }: PlacedTopology): boolean {
   const present = members.filter(isPresent);
-  const holders = members.filter(
-    (member, index) => isPresent(member) && slotHolders.includes(index),
-  );
-  const expected = wanted * Math.floor(holders.length / countMachines(holders));
-  return holders.length < present.length && present.length < expected;
+  const owners = members.filter((member, index) => isPresent(member) && slotOwners.includes(index));
+  const expected = wanted * Math.floor(owners.length / countMachines(owners));
+  return owners.length < present.length && present.length < expected;
 }
 
 /** Whether slots are migrating or have to. */

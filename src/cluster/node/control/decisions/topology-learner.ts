@@ -175,9 +175,9 @@ export class TopologyLearner {
     map.highestSeenEpoch = Math.max(map.highestSeenEpoch, epoch);
     if (epoch <= map.epoch || this.#fetchingFrom.has(member) || this.#isClosed) return;
     this.#fetchingFrom.add(member);
-    const { slotHolders } = map.topology;
+    const { slotOwners } = map.topology;
     const delaySteps = Math.min(
-      slotHolders.length - slotHolders.indexOf(map.self),
+      slotOwners.length - slotOwners.indexOf(map.self),
       FETCH_DELAY_STEPS_MAX,
     );
     host.clock.after(delaySteps * FETCH_DELAY_MS, () => this.#fetchFrom(member, epoch));
@@ -300,7 +300,7 @@ export class TopologyLearner {
   #isAdoptedByAll(): boolean {
     const { map } = this.#dependencies;
     if (this.#adoptedEpoch !== map.epoch) return false;
-    return map.topology.slotHolders.every((index) => {
+    return map.topology.slotOwners.every((index) => {
       const taken = map.gossip.heartbeat(index).epoch;
       return taken >= map.epoch || !isAwaited(map.members[index] as ClusterMember, taken);
     });

@@ -180,9 +180,9 @@ export class PartitionPolicy {
     const { map, scaleRules } = this.#dependencies;
     const { topology } = map;
     const { number } = keyspace;
-    const holders = map.present.filter((member) => topology.heldBy(keyspace, member).size > 0);
-    const loads = holders.map((member) => readLoad(map, member));
-    const names = holders.map((member) => map.nameOf(member));
+    const replicas = map.present.filter((member) => topology.heldBy(keyspace, member).size > 0);
+    const loads = replicas.map((member) => readLoad(map, member));
+    const names = replicas.map((member) => map.nameOf(member));
     const choice = findChoice(topology, number);
     const load = result.loadOf(number, choice);
     return {

@@ -28,9 +28,9 @@ export function reportPartitions(topology: PlacedTopology): PartitionReport[] {
     const choice = findChoice(topology, number);
     if (choice === undefined) return [];
     const { atMs, by, reason = 'transactions' } = choice;
-    const holders =
+    const replicas =
       layout.homes[number] === undefined ? [] : layout.tableOf(keyspace).commonPrimaries;
-    const nodes = (holders ?? []).map((member) => topology.members[member]?.name ?? '').sort();
+    const nodes = (replicas ?? []).map((member) => topology.members[member]?.name ?? '').sort();
     const report = { keyspace: name, state: partitionStateOf(topology, number), by, atMs, nodes };
     return reason === 'transactions' ? report : { ...report, reason };
   });

@@ -9,13 +9,13 @@ import type { HealthCondition } from '../../conditions/condition.ts';
 
 /** Returns no advice during a migration, or before the first decision of a new cluster. */
 export function adviseConversion(topology: PlacedTopology): HealthCondition[] {
-  const { definitions, layouts, placement, served, slotHolders } = topology;
+  const { definitions, layouts, placement, served, slotOwners } = topology;
   if (placement.copysets || placement.moving || definitions === undefined) return [];
   const layout = layouts[0] as Layout;
   const keyspace = served.find((each) => hasOwnerInSeveralGroups(layout.tableOf(each)));
   if (keyspace === undefined) return [];
   const groups = layout.tableOf(keyspace).countGroups();
-  const nodes = slotHolders.length;
+  const nodes = slotOwners.length;
   const what = `the slots of ${nodes} nodes are scattered over ${groups} replica groups`;
   const cost = 'batches are small and many commands are forwarded';
   const advice = 'preview the conversion with kvorum plan --copysets, and start it with --yes';

@@ -50,12 +50,12 @@ export function computeDataChanges(
       const storedOn = (member: MemberIndex) => sizes[member]?.[at] ?? 0;
       const primaries = current.primaries(keyspace, slot);
       const bytes = findMedian(primaries.flatMap((member) => sizes[member]?.[at] ?? []));
-      const holders = current.holders(keyspace, slot);
+      const replicas = current.replicas(keyspace, slot);
       const before = first.tableOf(keyspace).primaries(slot);
       const after = last.tableOf(keyspace).primaries(slot);
-      for (const member of new Set([...holders, ...before, ...after])) {
+      for (const member of new Set([...replicas, ...before, ...after])) {
         const change = changes[member] as (typeof changes)[number];
-        const copiedBytes = holders.includes(member) ? Math.min(bytes, storedOn(member)) : 0;
+        const copiedBytes = replicas.includes(member) ? Math.min(bytes, storedOn(member)) : 0;
         const nowBytes = primaries.includes(member) ? bytes : copiedBytes;
         const beforeBytes = before.includes(member) ? bytes : 0;
         const afterBytes = after.includes(member) ? bytes : 0;

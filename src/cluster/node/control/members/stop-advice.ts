@@ -51,10 +51,10 @@ export function stopAdvice(
 function reasonToStay(
   map: ClusterMap,
   leavers: readonly MemberIndex[],
-  { backlogs, isMoving, reserved: holders }: StopCircumstances,
+  { backlogs, isMoving, reserved: reservers }: StopCircumstances,
 ): string | undefined {
   const present = map.present.filter((member) => !isDrainedAndDown(map, member));
-  const reserved = new Set([...holders].flatMap((member) => map.processesOf(member)));
+  const reserved = new Set([...reservers].flatMap((member) => map.processesOf(member)));
   const others = present.filter((member) => !leavers.includes(member));
   const running = others.filter((member) => memberHealth(map, member).state === 'alive');
   const alive = new Set(running.filter((member) => findFault(map, member, running) === undefined));

@@ -59,7 +59,7 @@ export function findHotspot(
   const keyspace = topology.keyspace(number);
   const isSpread = slot === undefined && !topology.movesAsOne(number);
   const primaries = isSpread
-    ? topology.slotHolders
+    ? topology.slotOwners
     : topology.primaries(keyspace, slot ?? (0 as Slot));
   const nodes = primaries.map((member) => topology.members[member]?.name ?? '').sort();
   return { keyspace: keyspace.name, slot, isSpread, share: requests / total, nodes };

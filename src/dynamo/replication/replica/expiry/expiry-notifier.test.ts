@@ -52,7 +52,7 @@ class FakeNode {
       self: 0,
       keyspace: () => DEFAULT_KEYSPACE,
       hasRelease: () => true,
-      holders: () => [0],
+      replicas: () => [0],
       rejectsWrites: () => false,
       wallMs: () => this.nowMs,
     } as unknown as ClusterView;

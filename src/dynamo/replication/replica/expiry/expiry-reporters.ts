@@ -28,7 +28,7 @@ export class ExpiryReporters {
     const view = this.#view;
     const keyspace = this.#findKeyspace(at);
     if (keyspace === undefined) return false;
-    if (!view.holders(keyspace, at.slot).includes(view.self)) return false;
+    if (!view.replicas(keyspace, at.slot).includes(view.self)) return false;
     return this.#isFit(view.self, at) || this.#listFitPrimaries(keyspace, at).length === 0;
   }
 

@@ -21,7 +21,7 @@ const primaries = (_: unknown, slot: Slot) => {
   if (slot % 2 === 1) return [1, 2];
   return slot < 100 ? [1, 0] : [2, 0, 1];
 };
-type Holders = ClusterView['holders'];
+type Replicas = ClusterView['replicas'];
 
 const VIEW = {
   epoch: 2,
@@ -45,7 +45,7 @@ class Disk {
   isBusy = false;
   nowMs = 0;
   isNewCluster = false;
-  holders: Holders = primaries;
+  replicas: Replicas = primaries;
 
   async rebuildState(): Promise<RebuildState> {
     const write = ([change]: readonly Change[]) => {
@@ -56,9 +56,9 @@ class Disk {
     const get = () => (this.value === undefined ? undefined : { value: this.value, sequence: 1 });
     const engine = { write, get, identity: { incarnationBefore: 1 } } as unknown as Engine;
     const clock = { monotonicMs: () => this.nowMs };
-    const holders: Holders = (keyspace, slot) => this.holders(keyspace, slot);
+    const replicas: Replicas = (keyspace, slot) => this.replicas(keyspace, slot);
     const startedTogether = () => this.isNewCluster;
-    const view = { ...VIEW, startedTogether, ...createSlotQueries(holders) };
+    const view = { ...VIEW, startedTogether, ...createSlotQueries(replicas) };
     const rebuildState = new RebuildState(
       testContext({ engine, clock, view, requestMs: REQUEST_MS }),
     );
@@ -173,13 +173,13 @@ test('after a replica change, gained slots are rebuilt and other rebuilds contin
       rebuildState.noteInSync(DEFAULT_KEYSPACE, member, comparison);
       for (let slot = fromSlot; slot <= toSlot; slot++) waiting[slot]?.delete(member);
     }
-    const later: Holders = (_, slot) =>
+    const later: Replicas = (_, slot) =>
       [
         [3, 0],
         [2, 1],
         [2, 0, 3, 1],
       ][(slot + shift) % 3] as number[];
-    disk.holders = later;
+    disk.replicas = later;
     rebuildState.follow({ epoch, keyspaces: [DEFAULT_KEYSPACE], ...createSlotQueries(primaries) });
     disk.nowMs += REQUEST_MS;
     const awaited = waiting.map((missing, at) => {
@@ -236,7 +236,7 @@ test('a comparison does not count if it began before the last old request ended'
 test('a comparison of gained slots counts if it began after the topology had settled', async () => {
   const disk = new Disk();
   const rebuildState = await disk.rebuildState();
-  disk.holders = () => [0, 1];
+  disk.replicas = () => [0, 1];
   rebuildState.follow({ epoch: 1, keyspaces: [DEFAULT_KEYSPACE], ...createSlotQueries(primaries) });
   const countSynced = (fromMs: number) =>
     rebuildState.noteInSync(DEFAULT_KEYSPACE, 1, { except: new Set(), fromMs });

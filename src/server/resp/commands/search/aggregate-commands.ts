@@ -1,6 +1,7 @@
 // The commands FT.AGGREGATE, FT.CURSOR and FT.TAGVALS. They run like FT.SEARCH, on this node's copy
 // of the index (running-query.ts).
 
+import { toByteString } from '../../../../base/byte-strings.ts';
 import { listQueryFields } from '../../../../cluster/node/search/used-fields.ts';
 import { parseAggregateRequest } from '../../../../parts/search/aggregate/aggregate-request.ts';
 import { RowBatch } from '../../../../parts/search/aggregate/aggregation.ts';
@@ -30,13 +31,7 @@ import type { CursorOwner } from '../../../../redis/server-state/open-cursors.ts
 import { fillBatch, openCursor } from './aggregation-batches.ts';
 import { abandonCursor, type CursorName, sendCursorRequest } from './cursor-requests.ts';
 import { RunningQuery } from './running-query.ts';
-import {
-  INDEX_USE,
-  indexNameOf,
-  type SearchRow,
-  toByteString,
-  toServerRow,
-} from './search-call.ts';
+import { INDEX_USE, indexNameOf, type SearchRow, toServerRow } from './search-call.ts';
 
 /** The objects of an empty pipeline, and those that one byte of a query or a step can become. */
 const PLAN_BYTES = 8 * 1024;

@@ -1,6 +1,7 @@
 // The commands for aliases, which are further names of an index. An alias is part of the record of
 // its index, so one change of the topology moves it from one index to another.
 
+import { toByteString } from '../../../../base/byte-strings.ts';
 import { SCHEMA_RELEASE } from '../../../../base/release.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import {
@@ -21,7 +22,6 @@ import {
   listRecords,
   type SearchRow,
   toBuffer,
-  toByteString,
   UNKNOWN_INDEX,
 } from './search-call.ts';
 

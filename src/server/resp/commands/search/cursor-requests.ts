@@ -1,7 +1,7 @@
 // Brings FT.CURSOR READ and DEL to the node that has the cursor. A load balancer, a pool of
 // connections or `--processes` may send them to any node.
 
-import { toByteString } from '../../../../base/byte-text.ts';
+import { encodeUtf8 } from '../../../../base/byte-text.ts';
 import { FRAME_BYTES_MAX } from '../../../../base/host/host.ts';
 import { CURSOR_RELEASE } from '../../../../base/release.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
@@ -129,7 +129,7 @@ export function handleCursorCalls(store: Store, server: RespServerInfo): void {
       if (thrown instanceof SearchError) return { ...NO_ROWS, error: thrown.message };
       const reply = replyOfThrown(thrown);
       if (reply === undefined || !isError(reply)) throw thrown;
-      return { ...NO_ROWS, error: toByteString(reply.text) };
+      return { ...NO_ROWS, error: encodeUtf8(reply.text) };
     }
   });
 }

@@ -1,6 +1,7 @@
 // What the commands of search share: the form of their rows, their traits, and how they name and
 // open an index.
 
+import { toByteString } from '../../../../base/byte-strings.ts';
 import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import type { IndexRecord } from '../../../../cluster/topology/index-records.ts';
@@ -91,10 +92,6 @@ export async function listRecords(call: ClientCall, search: SearchIndexes): Prom
 
 export function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {
   return { database: databaseAt(store.keyspaces, keyspace), name: toByteString(args[1] as Buffer) };
-}
-
-export function toByteString(word: Buffer): string {
-  return word.toString('latin1');
 }
 
 export function toBuffer(byteString: string): Buffer {

@@ -1,6 +1,7 @@
 // The commands of search: FT.CREATE, FT.SEARCH and their relatives. Any node answers for the whole
 // cluster, from its own copy of the index (cluster/node/search/).
 
+import { toByteString } from '../../../../base/byte-strings.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import {
   addFields,
@@ -25,7 +26,6 @@ import {
   listRecords,
   type SearchRow,
   toBuffer,
-  toByteString,
   toServerRow,
   UNKNOWN_INDEX,
 } from './search-call.ts';
@@ -131,7 +131,7 @@ async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Rep
   checkIndexRights(call, parseDefinition(call.args.slice(1)));
   await search.definitions.update(name, (words) => {
     if (words !== undefined) throw INDEX_EXISTS;
-    return call.args.slice(1).map(toByteString);
+    return call.args.slice(1).map((word) => toByteString(word));
   });
   search.build(name);
   return OK;
@@ -139,7 +139,7 @@ async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Rep
 
 async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const name = indexNameOf(call);
-  const args = call.args.slice(2).map(toByteString);
+  const args = call.args.slice(2).map((word) => toByteString(word));
   // In Redis, this option saves the work of reading the existing documents. Here they are read.
   const [schema, add, ...fields] = args.slice(args[0]?.toUpperCase() === 'SKIPINITIALSCAN' ? 1 : 0);
   const action = `${schema} ${add}`;
@@ -158,7 +158,9 @@ async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Repl
 /** Looks for the only option of a command. Some clients send an empty argument in its place. */
 function hasOption({ args }: ClientCall, option: string): boolean {
   const words = args.slice(2).filter(({ length }) => length > 0);
-  const unknown = words.map(toByteString).find((word) => word.toUpperCase() !== option);
+  const unknown = words
+    .map((word) => toByteString(word))
+    .find((word) => word.toUpperCase() !== option);
   if (unknown === undefined) return words.length > 0;
   throw new SearchError(`Unknown argument \`${abbreviate(unknown)}\``);
 }

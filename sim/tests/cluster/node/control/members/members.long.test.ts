@@ -74,7 +74,7 @@ class Scenario {
       const self = topology.members.findIndex((member) => member.name === name);
       for (let i = 0; i < KEYS; i++) {
         const slot = slotOf(Buffer.from(`k${i}`));
-        const holds = topology.holders(topology.keyspace(LATEST, slot), slot).includes(self);
+        const holds = topology.replicas(topology.keyspace(LATEST, slot), slot).includes(self);
         assert.equal(node.countKeysInSlot(LATEST, slot) > 0, holds, `${name} and slot ${slot}`);
       }
     }
