@@ -11,7 +11,7 @@ import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import type { ClusterStatus } from '../../src/cluster/node/status.ts';
 import { firstTakenPort } from '../../src/tools/cli/dev/dev-layout.ts';
-import { PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
+import { cleanEnvironment, PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';
 
@@ -244,7 +244,7 @@ test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', asy
   match(unreachable.stderr, /error UNREACHABLE: cannot talk to/);
 
   const [, flags] = /^ +kvorum (start .*)$/m.exec(dev.stderr()) ?? [];
-  const env = { ...process.env, NODE: process.execPath, PROGRAM };
+  const env = { ...cleanEnvironment(), NODE: process.execPath, PROGRAM };
   const back = spawn('sh', ['-c', `exec "$NODE" "$PROGRAM" ${flags}`], { env, stdio: 'ignore' });
   t.after(() => back.kill('SIGKILL'));
   await until('n1 is ready', async () => {
@@ -338,7 +338,7 @@ test('non-UTF-8 arguments are rejected instead of being altered', async () => {
   const commands = [`put city "$1" ${url}`, `get "$1" ${url}`, `del "$1" ${url}`, 'doctor "$1"'];
   for (const words of commands) {
     const script = `set -- "$(printf 'Z\\374rich')"; exec "$NODE" "$PROGRAM" ${words}`;
-    const env = { ...process.env, NODE: process.execPath, PROGRAM };
+    const env = { ...cleanEnvironment(), NODE: process.execPath, PROGRAM };
     const { status, stderr } = spawnSync('sh', ['-c', script], { env, encoding: 'utf8' });
     equal(status, 2, stderr);
     match(stderr, /"Z\uFFFDrich" on the command line is not UTF-8\n +fix: /);

@@ -8,7 +8,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { PROGRAM, READY_MS_MAX } from '../support/cluster-fixture.ts';
+import { cleanEnvironment, PROGRAM, READY_MS_MAX } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { listShellLines } from '../support/printed-commands.ts';
 import { requires } from '../support/tools.ts';
@@ -85,7 +85,7 @@ class Shell {
       exec 2>&1
       ${this.#localize(line)}`;
     const address = `127.0.0.1:${this.#port}`;
-    const env = { ...process.env, NODE: process.execPath, PROGRAM, KVORUM_URL: address };
+    const env = { ...cleanEnvironment(), NODE: process.execPath, PROGRAM, KVORUM_URL: address };
     const child = spawn('bash', ['--norc', '-c', script], {
       cwd: this.directory,
       env,

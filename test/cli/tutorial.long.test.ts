@@ -8,7 +8,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { PROGRAM } from '../support/cluster-fixture.ts';
+import { cleanEnvironment, PROGRAM } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { escapeRegExp } from '../support/host/pinned-node.ts';
 import { requires, toolPath } from '../support/tools.ts';
@@ -116,7 +116,7 @@ class Terminals {
     const script = `${FUNCTIONS}\nexec "$NODE" "$PROGRAM" dev ${flags}`;
     const cluster = spawn('bash', ['--norc', '-c', script], {
       cwd: this.#directory,
-      env: { ...process.env, NODE: process.execPath, PROGRAM },
+      env: { ...cleanEnvironment(), NODE: process.execPath, PROGRAM },
       stdio: ['ignore', 'pipe', 'ignore'],
     });
     this.#cluster = cluster;
