@@ -79,9 +79,7 @@ export const distance: ClusterBenchmark = {
     const latencies = [['layout', 'system', 'client', ...requests]];
     const visibility = [['layout', 'system', 'plain write', 'logged write']];
     const traffic = [['layout', 'system', 'idle, KB/s', 'plain write', 'logged write']];
-    const formatLatency = (ms: number) => {
-      return `${fixed(ms, ms < 10 ? 1 : 0)} (${fixed(ms / roundTripMs, 1)})`;
-    };
+    const formatLatency = (ms: number) => fixed(ms, ms < 10 ? 1 : 0);
     for (const layout of layouts) {
       for (const start of starters) {
         const figures = await measureSystem(run, layout, start);
@@ -100,7 +98,7 @@ export const distance: ClusterBenchmark = {
     }
     return [
       `A round trip between data centers takes ${roundTripMs} ms. Medians of ` +
-        `${options.text('rounds')} requests in milliseconds, and in round trips:`,
+        `${options.text('rounds')} requests in milliseconds:`,
       '',
       ...table(latencies, 3),
       '',

@@ -88,23 +88,19 @@ async function measurePages(run: BenchmarkRun): Promise<string[]> {
   const largest = options.integer('more-keys');
   const sizes = [...SMALLER_SLOTS.filter((size) => size < largest), largest];
   const systems = await startEmptySystems(run);
-  const rows = [['system', 'keys in the slot', 'keys a page', 'CPU ms', 'ratio']];
+  const rows = [['system', 'keys in the slot', 'keys a page', 'CPU ms']];
   for (const system of systems) {
-    let smallestMs: number | undefined;
     for (const count of sizes) {
       const size = { count, valueBytes: VALUE_BYTES_MIN };
       await load(run, [system], () => new Records('{mail}:job:', size));
       run.activity = `${system.name}: pages of ${fixed(count)} keys`;
-      const warmUp = smallestMs === undefined ? 'warm-seconds' : 'seconds';
+      const warmUp = count === sizes[0] ? 'warm-seconds' : 'seconds';
       if (system.hasJit) await scanFor(system, options.positive(warmUp));
       const { cpuMs, keys } = await scanFor(system, options.positive('seconds'));
-      smallestMs ??= cpuMs;
-      const costs = [fixed(cpuMs, 2), fixed(cpuMs / smallestMs, 1)];
-      rows.push([system.name, fixed(count), fixed(keys), ...costs]);
+      rows.push([system.name, fixed(count), fixed(keys), fixed(cpuMs, 2)]);
     }
   }
-  const unit = 'CPU time of all servers for one page of `SCAN`';
-  return [`${unit}, and its ratio to the smallest slot.`, '', ...table(rows)];
+  return ['CPU time of all servers for one page of `SCAN`.', '', ...table(rows)];
 }
 
 /** Requests one page after another, and returns the mean cost and size of a page. */
