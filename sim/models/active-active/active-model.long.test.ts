@@ -1,4 +1,5 @@
 // Runs random histories of an active-active key on the real merge, and on each canary.
+// The model leaves out flushes, and disks that lose writes.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,5 @@
 // Runs the model checker on the core of atomic commit, and checks that each oracle can fail.
+// The model leaves out partial flushes, missing marks, and answers of a deposed leader.
 
 import { equal, fail, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

@@ -1,4 +1,5 @@
 // Runs the model checker on the Raft core, and checks that each of its oracles can fail.
+// The model leaves out the separate check, flushes, full disks and members that are declared lost.
 
 import { fail, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

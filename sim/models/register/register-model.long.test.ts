@@ -1,4 +1,5 @@
 // Runs the model checker on the rules of one key (replication/register/) and on cluster time.
+// The model leaves out unsynced writes, elections, intents, fallbacks and paused virtual machines.
 
 import { equal, fail, match, ok } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
