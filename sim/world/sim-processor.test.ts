@@ -2,7 +2,7 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { TimeSlices } from '../../src/redis/commands/time-slices.ts';
+import { TimeSlices } from '../../src/base/host/time-slices.ts';
 import { SimWorld } from './sim-host.ts';
 
 function boot() {

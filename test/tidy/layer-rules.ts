@@ -27,7 +27,11 @@ export const TOP_FOLDERS = [
   'base',
 ];
 
-const HOST_SEAM = ['src/base/host/host.ts', 'src/base/host/clock-drift.ts'];
+const HOST_SEAM = [
+  'src/base/host/host.ts',
+  'src/base/host/clock-drift.ts',
+  'src/base/host/time-slices.ts',
+];
 const DATA_TYPES = ['src/base/data-types.ts'];
 const PACKAGE_ROOT = 'src/tools/package-root.ts';
 const USERS = ['src/parts/access/user.ts'];

@@ -35,7 +35,7 @@ import type { LastDocument } from './json/last-document.ts';
 import type { Reply } from './replies/reply.ts';
 import type { ReplySize } from './replies/reply-size.ts';
 import type { Scripts } from './scripts/scripts.ts';
-import type { SharedWork } from './time-slices.ts';
+import type { SharedWork } from './shared-work.ts';
 import type { Journal } from './transactions/journal.ts';
 
 export interface Call {

@@ -2,6 +2,7 @@
 // journal. A short EXEC finishes synchronously, and a long EXEC continues in time slices.
 
 import { KvorumError } from '../../base/errors.ts';
+import { TimeSlices } from '../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Rewind } from '../../dynamo/protocol/execution.ts';
 import { databaseAt } from '../../dynamo/protocol/keyspace.ts';
@@ -21,7 +22,6 @@ import { checkPermission } from './permissions.ts';
 import { hasErrorCode, replyOfThrown } from './replies/error-replies.ts';
 import { isError, type Reply } from './replies/reply.ts';
 import { type ReplySize, ReplyTooLarge } from './replies/reply-size.ts';
-import { TimeSlices } from './time-slices.ts';
 
 /** What all commands of a transaction share. */
 interface TransactionScope extends Transaction {

@@ -7,7 +7,8 @@ import { type TestContext, test } from 'node:test';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import type { Clock } from '../../base/host/host.ts';
 import { nodeClock } from '../../base/host/node-clock.ts';
-import { SharedWork, SLICE_MS, TimeSlices } from './time-slices.ts';
+import { SLICE_MS, TimeSlices } from '../../base/host/time-slices.ts';
+import { SharedWork } from './shared-work.ts';
 
 function tickingClock(t: TestContext): Clock {
   // The interval keeps the process alive, because the clock's timers do not.

@@ -5,13 +5,13 @@
 // those that the settings at each position ask for.
 
 import { assert } from '../../base/assert.ts';
+import { TimeSlices } from '../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Actor, Dot } from '../../dynamo/causality/dot.ts';
 import type { KeyRank } from '../commands/key-rank.ts';
 import { wordAt } from '../commands/logged-words.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import { commandOf } from '../commands/run-commands.ts';
-import { TimeSlices } from '../commands/time-slices.ts';
 import type { JournalContent, JournalEntry } from '../commands/transactions/journal.ts';
 import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
 import { callsOf, countError, countTime } from '../diagnostics/counters.ts';

@@ -9,6 +9,7 @@
 // script or SORT may lock further keys after the flush, so the listing is then repeated at the end.
 
 import type { ErrorCode } from '../../base/errors.ts';
+import { inBatches, TimeSlices } from '../../base/host/time-slices.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { databaseAt } from '../../dynamo/protocol/keyspace.ts';
 import type { KeyPage, KeyPosition } from '../../dynamo/protocol/request.ts';
@@ -18,7 +19,6 @@ import type { Transaction } from '../commands/call.ts';
 import { readFailedReply, replyOf } from '../commands/replies/error-replies.ts';
 import { OK, type Reply } from '../commands/replies/reply.ts';
 import { declaredKeys } from '../commands/run-commands.ts';
-import { inBatches, TimeSlices } from '../commands/time-slices.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { ChangedKeys } from './changed-keys.ts';
 

@@ -10,9 +10,9 @@ import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import { assert } from '../../base/assert.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Log } from '../../base/host/host.ts';
+import { TimeSlices } from '../../base/host/time-slices.ts';
 import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
 import { Reporter } from '../reports/reporter.ts';
-import { SharedTimeSlice } from '../shared-time-slice.ts';
 import { awaitClockInquiries, watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DATA_CENTER_ROUTES } from './admin/data-center-routes.ts';
@@ -109,7 +109,7 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     clientErrorHandler: (error, socket) => onUnreadable(error.code, socket),
   });
   const { access, clock } = view.resp.info;
-  const shared = { view, log, memory: new RequestMemory(), slice: new SharedTimeSlice(clock) };
+  const shared = { view, log, memory: new RequestMemory(), slices: TimeSlices.oncePerTick(clock) };
   limitPipelining(app, shared);
   handleErrors(app, log);
   const methods = methodsByPath(app);

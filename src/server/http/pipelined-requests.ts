@@ -33,7 +33,7 @@ interface Backlog {
  * Limits pipelining. Call it before adding other hooks, so that a flood is cut off during parsing.
  */
 export function limitPipelining(app: FastifyInstance, options: PipeliningOptions): void {
-  const { log, memory, slice, view } = options;
+  const { log, memory, slices, view } = options;
   const backlogs = new WeakMap<Socket, Backlog>();
   const disconnect = (socket: Socket, why: string) => {
     log.warn('long-pipeline-closed', { remoteAddress: socket.remoteAddress, why });
@@ -60,7 +60,7 @@ export function limitPipelining(app: FastifyInstance, options: PipeliningOptions
       onResponseFinished(reply, () => {
         const next = backlog.waiting.shift();
         if (next === undefined) backlog.running -= 1;
-        else void Promise.resolve(slice.pause()).then(next);
+        else void Promise.resolve(slices.next()).then(next);
       });
       done();
     };

@@ -7,12 +7,12 @@ import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import fastify from 'fastify';
 import { nodeClock } from '../../base/host/node-clock.ts';
-import { SharedTimeSlice } from '../shared-time-slice.ts';
+import { TimeSlices } from '../../base/host/time-slices.ts';
 import { RequestMemory } from './request-memory.ts';
 import { JSON_TYPE, sendPieces } from './response-body.ts';
 
 test('a long response to a client that has left is no error of the server', async (t) => {
-  const shared = { memory: new RequestMemory(), slice: new SharedTimeSlice(nodeClock()) };
+  const shared = { memory: new RequestMemory(), slices: TimeSlices.oncePerTick(nodeClock()) };
   const errors: unknown[] = [];
   const sent = Promise.withResolvers<void>();
   const app = fastify();

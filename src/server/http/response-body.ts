@@ -7,13 +7,13 @@ import { isUtf8 } from 'node:buffer';
 import { Readable } from 'node:stream';
 import { StringDecoder } from 'node:string_decoder';
 import type { FastifyReply } from 'fastify';
-import type { SharedTimeSlice } from '../shared-time-slice.ts';
+import type { TimeSlices } from '../../base/host/time-slices.ts';
 import type { RequestMemory } from './request-memory.ts';
 
 /** Resources shared by all requests to one HTTP server. */
 export interface SharedResources {
   readonly memory: RequestMemory;
-  readonly slice: SharedTimeSlice;
+  readonly slices: TimeSlices;
 }
 
 /** Parts of a body, each produced by a small amount of work. A string is sent as UTF-8. */
@@ -50,9 +50,9 @@ export interface ResponseBody {
 export async function sendPieces(
   reply: FastifyReply,
   { type, batches, heldBytesMax = 0 }: ResponseBody,
-  { memory, slice }: SharedResources,
+  { memory, slices }: SharedResources,
 ): Promise<FastifyReply> {
-  const chunks = chunksOf(batches, slice);
+  const chunks = chunksOf(batches, slices);
   const held: Buffer[] = [];
   let heldBytes = 0;
   for (;;) {
@@ -91,7 +91,7 @@ export function sendChunks(reply: FastifyReply, chunks: Buffer[]): FastifyReply 
 /** Joins pieces into chunks. Only the last chunk is shorter than CHUNK_BYTES. */
 async function* chunksOf(
   batches: ResponseBody['batches'],
-  slice: SharedTimeSlice,
+  slices: TimeSlices,
 ): AsyncGenerator<Buffer, undefined> {
   let buffers: Buffer[] = [];
   let text = '';
@@ -114,7 +114,7 @@ async function* chunksOf(
       }
       if (length < CHUNK_BYTES) continue;
       yield take();
-      await slice.pause();
+      await slices.next();
     }
   }
   if (length > 0) yield take();

@@ -17,7 +17,7 @@ import { LastDocument } from '../../redis/commands/json/last-document.ts';
 import { PermissionCodec } from '../../redis/commands/permissions.ts';
 import type { Reply } from '../../redis/commands/replies/reply.ts';
 import { Scripts } from '../../redis/commands/scripts/scripts.ts';
-import { SharedWork } from '../../redis/commands/time-slices.ts';
+import { SharedWork } from '../../redis/commands/shared-work.ts';
 import { freshCounters, type RespCounters } from '../../redis/diagnostics/counters.ts';
 import { Diagnostics } from '../../redis/diagnostics/diagnostics.ts';
 import { SAMPLE_MS } from '../../redis/diagnostics/rate-meter.ts';

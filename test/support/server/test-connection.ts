@@ -14,7 +14,7 @@ import { replyOfThrown } from '../../../src/redis/commands/replies/error-replies
 import type { Reply } from '../../../src/redis/commands/replies/reply.ts';
 import { ReplySize } from '../../../src/redis/commands/replies/reply-size.ts';
 import { Scripts } from '../../../src/redis/commands/scripts/scripts.ts';
-import { SharedWork } from '../../../src/redis/commands/time-slices.ts';
+import { SharedWork } from '../../../src/redis/commands/shared-work.ts';
 import { freshCounters } from '../../../src/redis/diagnostics/counters.ts';
 import { Diagnostics } from '../../../src/redis/diagnostics/diagnostics.ts';
 import { runnerOf } from '../../../src/redis/routing/script-server-commands.ts';

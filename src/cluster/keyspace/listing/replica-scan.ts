@@ -8,7 +8,7 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import type { ValueType } from '../../../base/data-types.ts';
 import { Glob, literalPrefix } from '../../../base/glob.ts';
-import { sleep } from '../../../base/host/host.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { decodeObject, readVersion } from '../../../dynamo/causality/object-format.ts';
 import { hasLiveSibling, type ObjectVersion } from '../../../dynamo/causality/siblings.ts';
@@ -50,8 +50,6 @@ const READ_OPTIONS = { bytesMax: 512 * 1024, isPrefixEnough: true, copiesLazily:
  * page with a prefix uses the index only after it has met this many dead keys.
  */
 const DEAD_KEYS_MAX = 64;
-/** The scan yields to the event loop after this many milliseconds. */
-const STEP_MS = 4;
 
 /** Rejects if Engine.scan does. */
 export async function scanReplica(
@@ -101,13 +99,12 @@ class ReplicaScan {
 
   /** Fills `entries`, and returns where the next page begins. */
   async run(): Promise<KeyPosition | undefined> {
-    const { clock } = this.#context;
     const { from, keyspace, toSlot } = this.#request;
     const start = { keyspace, fromSlot: from.slot, toSlot };
     let range: ScanRange | undefined = from.after ? { ...start, after: from.after } : start;
     let entriesMax = Math.min(this.#firstReadEntries(), READ_ENTRIES.max);
     let work = 0;
-    let steppedMs = clock.monotonicMs();
+    const slices = new TimeSlices(this.#context.clock);
     while (range !== undefined) {
       if (this.#isLastRead) return this.#positionAt(range);
       this.#isLastRead = work >= this.#count + SKIPPED_ENTRIES_MAX;
@@ -123,9 +120,8 @@ class ReplicaScan {
       const skipsPages =
         next?.after?.equals(keyAfterPages(next.fromSlot)) && entries.length <= entriesMax / 4;
       entriesMax = skipsPages ? READ_ENTRIES.min : Math.min(2 * entriesMax, READ_ENTRIES.max);
-      if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
-      await sleep(clock, 0);
-      steppedMs = clock.monotonicMs();
+      const pause = slices.next();
+      if (pause !== undefined) await pause;
     }
     return undefined;
   }

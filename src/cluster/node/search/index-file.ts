@@ -101,7 +101,7 @@ export class IndexFile {
         await file.append(SIGNATURE);
         for (const record of this.#listRecords(documents, cursor)) {
           await appendInSteps(file, encodeRecord(record));
-          await steps.takeTurn();
+          await steps.pause();
           checkActive();
         }
         await file.sync();

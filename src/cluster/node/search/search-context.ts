@@ -1,9 +1,9 @@
 // What the parts of search share, and how their computations take turns with other work.
 
-import type { Clock, Disk } from '../../../base/host/host.ts';
-import type { BackgroundBudget, WorkKind } from '../../../dynamo/admission/background-budget.ts';
+import type { Disk } from '../../../base/host/host.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
+import type { WorkKind } from '../../../dynamo/admission/background-budget.ts';
 import type { BaseContext } from '../../../dynamo/replication/replica/base-context.ts';
-import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { Controller } from '../control/decisions/controller.ts';
 import type { ChangeFeed } from '../feed/change-feed.ts';
@@ -16,9 +16,9 @@ export interface SearchDependencies extends BaseContext {
 }
 
 export interface SearchContext extends SearchDependencies {
-  readonly steps: StepRunner;
+  readonly steps: TimeSlices;
   /** Runs the updates for which queries wait, with a larger share of the time. */
-  readonly awaitedSteps: StepRunner;
+  readonly awaitedSteps: TimeSlices;
   readonly counters: SearchCounters;
   /** Throws CLOSED if the node is stopping. */
   readonly checkOpen: () => void;
@@ -47,41 +47,13 @@ const SLICE_MS = 1;
  */
 const CATCH_UP_SLICE = { waitFactor: 2, msMax: 100 };
 
-/** Runs queries or index updates within the share of a node's time for one kind of work. */
-export class StepRunner {
-  readonly #clock: Clock;
-  readonly #budget: BackgroundBudget;
-  readonly #kind: WorkKind;
-  #sliceEndMs = 0;
-
-  constructor({ budget, clock }: BaseContext, kind: WorkKind) {
-    this.#kind = kind;
-    this.#clock = clock;
-    this.#budget = budget;
-  }
-
-  /** `checkActive` is called after each pause, and throws if the work has been given up. */
-  async run<Result>(steps: Steps<Result>, checkActive?: () => void): Promise<Result> {
-    try {
-      for (;;) {
-        if (this.#clock.monotonicMs() >= this.#sliceEndMs) {
-          await this.takeTurn();
-          checkActive?.();
-        }
-        const step = steps.next();
-        if (step.done) return step.value;
-      }
-    } finally {
-      steps.return(undefined as Result);
-    }
-  }
-
-  async takeTurn(): Promise<void> {
-    const askedMs = this.#clock.monotonicMs();
-    await this.#budget.turn(this.#kind);
-    const nowMs = this.#clock.monotonicMs();
+/** Returns the slices of queries or index updates, within the share of their kind of work. */
+export function createTimeSlices({ budget, clock }: BaseContext, kind: WorkKind): TimeSlices {
+  return TimeSlices.scheduledBy(clock, async () => {
+    const askedMs = clock.monotonicMs();
+    await budget.turn(kind);
     const { msMax, waitFactor } = CATCH_UP_SLICE;
-    const grownMs = this.#kind === 'search-catch-up' ? waitFactor * (nowMs - askedMs) : 0;
-    this.#sliceEndMs = nowMs + Math.max(SLICE_MS, Math.min(grownMs, msMax));
-  }
+    const grownMs = kind === 'search-catch-up' ? waitFactor * (clock.monotonicMs() - askedMs) : 0;
+    return Math.max(SLICE_MS, Math.min(grownMs, msMax));
+  });
 }

@@ -21,10 +21,10 @@ import { IndexDefinitions, type IndexName } from './index-definitions.ts';
 import { nameOfIndexFile, parseIndexFileName } from './index-file.ts';
 import { IndexMemory } from './index-memory.ts';
 import {
+  createTimeSlices,
   type SearchContext,
   type SearchCounters,
   type SearchDependencies,
-  StepRunner,
 } from './search-context.ts';
 import { extendsDefinition } from './used-fields.ts';
 import { waitWhileActive } from './waiters.ts';
@@ -98,8 +98,8 @@ export class SearchIndexes {
     this.#context = {
       ...dependencies,
       counters: { passes: 0, copies: 0, loads: 0, saves: 0, changes: 0, overflows: 0 },
-      steps: new StepRunner(dependencies, 'search'),
-      awaitedSteps: new StepRunner(dependencies, 'search-catch-up'),
+      steps: createTimeSlices(dependencies, 'search'),
+      awaitedSteps: createTimeSlices(dependencies, 'search-catch-up'),
       checkOpen: () => {
         if (this.#isClosed) throw CLOSED;
       },
@@ -194,7 +194,7 @@ export class SearchIndexes {
     if (record !== undefined) this.#databaseOf(record).build(this.#hold(record));
   }
 
-  /** Runs a computation on an index in time slices. See StepRunner.run(). */
+  /** Runs a computation on an index in time slices. See TimeSlices.run(). */
   run<Result>(steps: Steps<Result>, checkActive?: () => void): Promise<Result> {
     return this.#context.steps.run(steps, checkActive);
   }

@@ -12,6 +12,7 @@
 import { assert } from '../../../base/assert.ts';
 import { toByteString } from '../../../base/byte-strings.ts';
 import type { CollectionType } from '../../../base/data-types.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Execution, StoredPages } from '../../../dynamo/protocol/execution.ts';
 import type { Change, LiveValue, PutExpiry } from '../../../dynamo/protocol/request.ts';
@@ -43,7 +44,6 @@ import type { EventName } from '../keyspace-events.ts';
 import { WRONG_TYPE } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ReplyTooLarge } from '../replies/reply-size.ts';
-import { TimeSlices } from '../time-slices.ts';
 import { newestOf, readErrorReply, recordHitOrMiss } from './key-access.ts';
 
 export type SteppedHandler = (call: Call, keys: CollectionKeys) => MaybeSteps<Reply>;

@@ -5,6 +5,7 @@
 // key that the node rejects because of overload is retried for a while.
 
 import { hasCode } from '../../../base/errors.ts';
+import type { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type {
   Change,
@@ -16,7 +17,6 @@ import type {
 } from '../../../dynamo/protocol/request.ts';
 import type { Call } from '../call.ts';
 import { wantsEventsOf } from '../keyspace-events.ts';
-import type { TimeSlices } from '../time-slices.ts';
 import type { KeyAccess } from './key-access.ts';
 
 const RETRY_MS = 10;

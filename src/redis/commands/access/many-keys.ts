@@ -2,6 +2,7 @@
 // (key-loop.ts), and only the part of each outcome that the reply needs is kept.
 
 import { KvorumError } from '../../../base/errors.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type {
   Change,
@@ -16,7 +17,6 @@ import { recheckPermission } from '../permissions.ts';
 import { isFailedWrite, replyOfThrown, writeFailedReply } from '../replies/error-replies.ts';
 import { bytesOf, error, isError, type Reply, streamedArray } from '../replies/reply.ts';
 import type { FailedWrite } from '../replies/write-failure.ts';
-import { TimeSlices } from '../time-slices.ts';
 import { KeyAccess } from './key-access.ts';
 import { KeyLoop, type KeyTask } from './key-loop.ts';
 

@@ -3,6 +3,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { toByteString } from '../../../base/byte-strings.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { integer64, parseShortInteger } from '../../../base/integer64.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
@@ -13,7 +14,6 @@ import { countedKeys } from '../key-specs.ts';
 import { findUnsupportedCommand } from '../missing-commands.ts';
 import { NOT_AN_INTEGER, replyOfRefusal } from '../replies/error-replies.ts';
 import { error, isError, type Refused, type Reply } from '../replies/reply.ts';
-import { TimeSlices } from '../time-slices.ts';
 import { SCRIPT_CALL } from '../trait-families.ts';
 import { type LibraryFunction, libraryErrorReply } from './libraries.ts';
 import { runScript } from './run-script.ts';
@@ -235,7 +235,7 @@ export async function addScript(
   // An EVALSHA may follow in the same pipeline, and must find the script during a slow check.
   if (!scripts.known.add(script)) return { refused: SCRIPT_CACHE_FULL };
   // Hashing and copying a long text have already taken a part of this tick.
-  if (script.isSlow) await slices.nextTick();
+  if (script.isSlow) await slices.pause();
   try {
     const checked = await checkScript(scripts, script);
     if ('problem' in checked) scripts.known.remove(script.sha);

@@ -2,8 +2,8 @@
 // clients.
 
 import type { Clock } from '../../../base/host/host.ts';
+import { SLICE_MS } from '../../../base/host/time-slices.ts';
 import type { Limits, Prototype } from '../../../parts/lua/lua.ts';
-import { SLICE_MS } from '../time-slices.ts';
 import type { CompiledScripts, ScriptSource } from './script-engine.ts';
 
 /**

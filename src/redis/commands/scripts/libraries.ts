@@ -4,10 +4,10 @@
 
 import { printable } from '../../../base/byte-text.ts';
 import { crc32 } from '../../../base/checksum.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { TimeSlices } from '../time-slices.ts';
 import { INVALID_NAME } from './function-registry.ts';
 import { type Script, sha1Of, shebangWords } from './script-cache.ts';
 import { ScriptAborted } from './script-host.ts';

@@ -1,10 +1,10 @@
 // LCS: the longest common subsequence of two values, by the standard dynamic programming table.
 
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { Call } from '../call.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, map, type Reply } from '../replies/reply.ts';
-import { TimeSlices } from '../time-slices.ts';
 
 /**
  * The largest table takes 64 MiB and about a fifth of a second. The shorter value has at most
@@ -108,7 +108,7 @@ async function computeLengths(a: Buffer, b: Buffer, slices: TimeSlices): Promise
   const lengths = new Uint16Array((a.length + 1) * width);
   for (let from = width; from < lengths.length; from += CELLS_PER_STEP) {
     // The first step of a large table waits too, because another table may have just been filled.
-    if (lengths.length > CELLS_PER_STEP) await (from === width ? slices.nextTick() : slices.next());
+    if (lengths.length > CELLS_PER_STEP) await (from === width ? slices.pause() : slices.next());
     fillCells(a, b, lengths, from);
   }
   return lengths;

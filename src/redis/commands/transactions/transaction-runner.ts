@@ -9,6 +9,7 @@
 import { assert } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
+import { inBatches, TimeSlices } from '../../../base/host/time-slices.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Execution } from '../../../dynamo/protocol/execution.ts';
@@ -53,7 +54,6 @@ import {
 import { runInTransaction } from '../scripts/eval.ts';
 import { RUNS_ACROSS_GROUPS } from '../scripts/script-cache.ts';
 import { ScriptAborted } from '../scripts/script-host.ts';
-import { inBatches, TimeSlices } from '../time-slices.ts';
 import { Journal, mayPublish } from './journal.ts';
 import { isUntouched } from './key-version.ts';
 import { Probe } from './probe.ts';

@@ -114,7 +114,7 @@ async function sendPage(
   const wanted: Buffer[] = [];
   for (const key of keys) {
     if (isWanted(key)) wanted.push(key);
-    await shared.slice.pause();
+    await shared.slices.next();
   }
   return sendPieces(reply, { type: JSON_TYPE, batches: [pageJson(wanted, next)] }, shared);
 }

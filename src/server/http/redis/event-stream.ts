@@ -82,7 +82,7 @@ export class EventStream {
       raw.write(text);
       text = '';
       while (raw.writableNeedDrain && !this.#isClosed) await this.#nextChange();
-      await this.#shared.slice.pause();
+      await this.#shared.slices.next();
     };
     for (const message of messages) {
       for (const piece of eventPieces(message)) {

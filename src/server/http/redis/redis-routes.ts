@@ -180,7 +180,7 @@ class RedisRoutes {
   readonly #shared: SharedResources;
   readonly #accounts = new WeakMap<FastifyRequest, Account>();
   readonly #streams = new Set<EventStream>();
-  readonly #pause = () => this.#shared.slice.pause();
+  readonly #pause = () => this.#shared.slices.next();
 
   constructor(shared: RouteDependencies) {
     this.#view = shared.view;

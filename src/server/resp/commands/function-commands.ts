@@ -1,6 +1,7 @@
 // FUNCTION, which manages the libraries that the cluster stores (commands/scripts/libraries.ts).
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { ChangeLibraries } from '../../../cluster/node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../parts/rdb/dump.ts';
 import type { Handler } from '../../../redis/commands/command.ts';
@@ -20,7 +21,6 @@ import {
   libraryErrorReply,
   withLibraries,
 } from '../../../redis/commands/scripts/libraries.ts';
-import { TimeSlices } from '../../../redis/commands/time-slices.ts';
 import {
   CONTAINER,
   KEYLESS_NO_SCRIPT,

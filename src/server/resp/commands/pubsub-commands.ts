@@ -5,6 +5,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { PeerRequest } from '../../../dynamo/protocol/calls/peer-call.ts';
 import { SeenKeys } from '../../../redis/commands/access/many-keys.ts';
@@ -16,7 +17,6 @@ import {
   type Reply,
   streamedArray,
 } from '../../../redis/commands/replies/reply.ts';
-import { TimeSlices } from '../../../redis/commands/time-slices.ts';
 import { CONTAINER, KEYLESS, STANDALONE } from '../../../redis/commands/trait-families.ts';
 import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {

@@ -12,6 +12,7 @@ import { COLLECTION_TYPES, redisNameOf, type ValueType } from '../../../base/dat
 import { hasCode } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
@@ -48,7 +49,6 @@ import {
 } from '../../../redis/commands/replies/reply.ts';
 import { checkReplySize } from '../../../redis/commands/replies/reply-size.ts';
 import type { FailureCause } from '../../../redis/commands/replies/write-failure.ts';
-import { TimeSlices } from '../../../redis/commands/time-slices.ts';
 import { KEYLESS, STANDALONE } from '../../../redis/commands/trait-families.ts';
 import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {

@@ -1,6 +1,7 @@
 // MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, run-command.ts queues every
 // other command. routing/exec.ts executes them.
 
+import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
 import type { GetOutcome } from '../../../dynamo/protocol/request.ts';
@@ -10,7 +11,6 @@ import { MANY_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
 import { allKeys } from '../../../redis/commands/key-specs.ts';
 import { readFailedReply, replyOf } from '../../../redis/commands/replies/error-replies.ts';
 import { error, OK, type Reply } from '../../../redis/commands/replies/reply.ts';
-import { TimeSlices } from '../../../redis/commands/time-slices.ts';
 import { KEYLESS_NO_SCRIPT, NEVER_QUEUED } from '../../../redis/commands/trait-families.ts';
 import { watchedVersionOf } from '../../../redis/commands/transactions/key-version.ts';
 import { exec } from '../../../redis/routing/exec.ts';

@@ -10,9 +10,9 @@
 // next section then publishes its own events and messages, which it has held back until then.
 
 import type { Clock } from '../../../base/host/host.ts';
+import { SLICE_MS } from '../../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Reply } from '../../../redis/commands/replies/reply.ts';
-import { SLICE_MS } from '../../../redis/commands/time-slices.ts';
 import { type ClientCommand, SILENCE } from '../../../redis/routing/client-command.ts';
 import { PipelineSection } from '../../../redis/routing/pipeline-section.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';

@@ -13,6 +13,7 @@
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import { type Clock, type Log, sleep } from '../../../base/host/host.ts';
+import { SLICE_MS } from '../../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
 import type { Store } from '../../../cluster/node/store.ts';
@@ -26,7 +27,6 @@ import {
   replyOfRefusal,
 } from '../../../redis/commands/replies/error-replies.ts';
 import { bytesOf, error, isStreamed, type Reply } from '../../../redis/commands/replies/reply.ts';
-import { SLICE_MS } from '../../../redis/commands/time-slices.ts';
 import { resolveTrait } from '../../../redis/commands/traits.ts';
 import { callsOf } from '../../../redis/diagnostics/counters.ts';
 import {

@@ -2,8 +2,8 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { TimeSlices } from '../../../../../src/base/host/time-slices.ts';
 import { parseIndexFileName } from '../../../../../src/cluster/node/search/index-file.ts';
-import { StepRunner } from '../../../../../src/cluster/node/search/search-context.ts';
 import { CostScenario } from '../../../../scenarios/test-cost-scenario.ts';
 import {
   beginSearch,
@@ -185,10 +185,12 @@ test('the memtables make room for an index, and grow again after it is dropped',
 test('the memory limit stops the indexing of one document with many terms', async (t) => {
   const storage = { memoryBytes: 6 * 1024 * 1024 };
   const { scenario, figuresOf } = await beginSearch(3, { storage });
-  // Computations take no simulated time. Without a new slice, each step is followed by a pause.
+  // Computations take no simulated time. So the memory is sampled between the steps.
   let peakBytes = 0;
-  t.mock.method(StepRunner.prototype, 'takeTurn', async () => {
+  const { next } = TimeSlices.prototype;
+  t.mock.method(TimeSlices.prototype, 'next', function (this: TimeSlices) {
     peakBytes = Math.max(peakBytes, figuresOf('n2').memoryBytes);
+    return next.call(this);
   });
   const tags = Array.from({ length: 50_000 }, (_, at) => at).join();
   equal(await scenario.send('n1', 'HSET', 'doc:3', 'color', tags), 1);

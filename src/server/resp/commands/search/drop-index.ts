@@ -2,6 +2,7 @@
 // repeated after a failure.
 
 import { hasCode } from '../../../../base/errors.ts';
+import { inBatches, TimeSlices } from '../../../../base/host/time-slices.ts';
 import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import { type IndexRecord, nameOfIndex } from '../../../../cluster/topology/index-records.ts';
@@ -13,7 +14,6 @@ import {
   checkIndexRights,
   mayDeleteDocument,
 } from '../../../../redis/commands/search/index-rights.ts';
-import { inBatches, TimeSlices } from '../../../../redis/commands/time-slices.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
 import { findRecord, indexNameOf, openIndex, toBuffer, UNKNOWN_INDEX } from './search-call.ts';
 

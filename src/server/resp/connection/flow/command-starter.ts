@@ -11,8 +11,8 @@
 // views stay valid for the lifetime of the command.
 
 import type { Clock } from '../../../../base/host/host.ts';
+import { SLICE_MS } from '../../../../base/host/time-slices.ts';
 import type { SharedBudget } from '../../../../base/shared-budget.ts';
-import { SLICE_MS } from '../../../../redis/commands/time-slices.ts';
 import type { AdmissionQueue, Waiter } from '../../../../redis/server-state/admission-queue.ts';
 import type { Session } from '../../../../redis/sessions/session.ts';
 import type { RespParser } from '../../protocol/resp-parser.ts';
