@@ -256,6 +256,11 @@ export interface Random {
   bytes(count: number): Buffer;
 }
 
+/** Returns a random number of 52 bits, which can name an operation on all members. */
+export function drawId(random: Random): number {
+  return random.u32() * 2 ** 20 + (random.u32() >>> 12);
+}
+
 /**
  * The node's log. Callers need not limit repeated lines, because the log counts repeats instead of
  * writing them (node-log.ts).

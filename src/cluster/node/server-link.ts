@@ -13,7 +13,13 @@ import type { Rank } from '../../dynamo/causality/rank.ts';
 import type { Absence } from '../../dynamo/membership/failure-detector.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { BOOLEAN } from '../../dynamo/protocol/calls/call-codecs.ts';
-import { PeerCall, type PeerRequest } from '../../dynamo/protocol/calls/peer-call.ts';
+import {
+  type BroadcastOptions,
+  type CallHandler,
+  PeerCall,
+  type PeerCalls,
+  type PeerRequest,
+} from '../../dynamo/protocol/calls/peer-call.ts';
 import type { FieldExpiryListener } from '../../dynamo/protocol/execution.ts';
 import { VARINT } from '../../dynamo/protocol/field-codec.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
@@ -56,20 +62,6 @@ export interface Peer {
   readonly isAlive: boolean;
 }
 
-interface BroadcastOptions {
-  /** The time limit. A node that goes down is not awaited beyond the default limit. */
-  readonly budgetMs?: number;
-  /** The node numbers of the recipients; by default all other live nodes. */
-  readonly nodes?: readonly number[];
-  /** Whether one of the nodes passes the idempotent request on; see Peers.requestThrough(). */
-  readonly isRelayed?: boolean;
-}
-
-/** The buffers of the request are valid only until the handler returns. */
-type Handler<Request, Response> = (
-  request: Request,
-) => MaybePromise<[Response] extends [null] ? void : Response>;
-
 /** The clients of this node, as SWAPDB and snapshots see them. */
 interface DatabaseUsers extends ClientCommands {
   /** Called whenever the keyspaces, or which of them SWAPDB has closed, may have changed. */
@@ -78,7 +70,7 @@ interface DatabaseUsers extends ClientCommands {
   isDrained(): boolean;
 }
 
-export class ServerLink {
+export class ServerLink implements PeerCalls {
   /** The server changes the settings, and the node saves them and obeys their size limit. */
   readonly settings = new SettingRegisters();
   databaseUsers: DatabaseUsers | undefined;
@@ -387,7 +379,7 @@ export class ServerLink {
   /** Begins to answer a call. */
   handle<Request, Response>(
     call: PeerCall<Request, Response>,
-    handler: NoInfer<Handler<Request, Response>>,
+    handler: NoInfer<CallHandler<Request, Response>>,
   ): void {
     assert(!this.#handlers.has(call.kind), `the call ${call.name} has only one handler`);
     const encode = (response: unknown) => call.encodeResponse(response as Response);

@@ -18,7 +18,7 @@
 
 import { asBuffer } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import type { Jobs } from '../../../base/host/host.ts';
+import { drawId, type Jobs } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
 import type { Dot } from '../../../dynamo/causality/dot.ts';
@@ -34,11 +34,11 @@ import { idOf } from '../../../log/leader/pages/anchor.ts';
 import type { EncodingLimits } from '../../../parts/datatypes/encoding-limits.ts';
 import { type BuildOrder, type BuiltBatch, copyChunk, OUTPUT_FACTOR } from './batch-builder.ts';
 import type { BatchResult, LoadException } from './load-batch.ts';
-import { BATCH_MS_MAX, type LoadLink } from './load-link.ts';
 import { findMissingCopies, listReplicas } from './load-quorum.ts';
 import type { Records } from './load-records.ts';
 import type { LoadReplica, ParcelOfRecords, StoreRequest } from './load-replica.ts';
 import { combineFoundKeys, NO_PRESENT_KEYS, type Stamp } from './load-stamp.ts';
+import { BATCH_MS_MAX } from './load-steps.ts';
 import type { ParcelMemory } from './parcel-memory.ts';
 import type { Parcels } from './parcels.ts';
 
@@ -48,7 +48,6 @@ export const PAGES_KEPT_MS = BATCH_MS_MAX + 60_000;
 export interface CoordinatorDependencies {
   readonly context: ReplicationContext;
   readonly jobs: Jobs;
-  readonly link: LoadLink;
   readonly memory: ParcelMemory;
   readonly parcels: Parcels;
   readonly replicas: LoadReplica;
@@ -118,8 +117,8 @@ export class BatchCoordinator {
   }
 
   async #build(batch: Buffer, output: Buffer): Promise<BuiltBatch> {
-    const { jobs, link, timeLeadMs } = this.#dependencies;
-    const { budget, view } = this.#context;
+    const { jobs, timeLeadMs } = this.#dependencies;
+    const { budget, random, view } = this.#context;
     const { encodingLimits, keyspace, time } = this.#batch;
     const order: BuildOrder = {
       batch,
@@ -130,7 +129,7 @@ export class BatchCoordinator {
       timeLeadMs: timeLeadMs(),
       encodingLimits,
       keptUntilMs: this.#beganMs + PAGES_KEPT_MS,
-      idSeed: link.drawId(),
+      idSeed: drawId(random),
     };
     const job = jobs.start('load', order);
     budget.pace('backup', job);
@@ -152,11 +151,13 @@ export class BatchCoordinator {
       const dot = await this.#takeDots(siblingsMax);
       const watermarks = this.#listWatermarks();
       const stamp: Stamp = { dot, time, watermarks, present: NO_PRESENT_KEYS };
-      const found = keys ? await this.#step((at) => replicas.find(at, { ...keys, time })) : [];
+      const found = keys
+        ? await this.#step((at) => replicas.runStep(at, 'find', { ...keys, time }))
+        : [];
       const present = combineFoundKeys(found);
       if (pages !== undefined) {
         const request = { ...pages, stamp, arePages: true, deadlineMs };
-        await this.#step((member) => replicas.store(member, request));
+        await this.#step((member) => replicas.runStep(member, 'store', request));
       }
       if (keys === undefined) return new Set();
       const request = { ...keys, stamp: { ...stamp, present }, arePages: false, deadlineMs };
@@ -173,17 +174,17 @@ export class BatchCoordinator {
 
   /** Resolves with the indexes of the keys that clients have written since they were looked for. */
   async #storeKeys(request: StoreRequest, hasPages: boolean): Promise<number[]> {
-    const { store } = this.#dependencies.replicas;
-    if (!hasPages) return (await this.#step((member) => store(member, request))).flat();
+    const store = (at: MemberIndex) => this.#dependencies.replicas.runStep(at, 'store', request);
+    if (!hasPages) return (await this.#step(store)).flat();
     const { self } = this.#context.view;
-    const others = await this.#step(async (at) => (at === self ? [] : await store(at, request)));
-    const own = await this.#step(async (at) => (at === self ? await store(at, request) : []));
+    const others = await this.#step(async (at) => (at === self ? [] : await store(at)));
+    const own = await this.#step(async (at) => (at === self ? await store(at) : []));
     return [...others, ...own].flat();
   }
 
   async #send({ bytes, outline }: Records): Promise<ParcelOfRecords> {
-    const { link, parcels } = this.#dependencies;
-    const parcel = link.drawId();
+    const { parcels } = this.#dependencies;
+    const parcel = drawId(this.#context.random);
     this.#parcelIds.push(parcel);
     await this.#step(parcels.spread(this.#members, parcel, asBuffer(bytes)));
     return { keyspace: this.#batch.keyspace, parcel, outline };

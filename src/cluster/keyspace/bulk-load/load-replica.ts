@@ -22,7 +22,6 @@ import {
   TableIngestion,
 } from '../../../dynamo/replication/transfer/table-ingestion.ts';
 import type { TransferRange } from '../../../parts/storage/table-transfer.ts';
-import type { LoadLink, RemoteStep } from './load-link.ts';
 import { type RecordsOutline, RecordsReader, rangeOfRecords } from './load-records.ts';
 import {
   type FoundKeys,
@@ -30,6 +29,7 @@ import {
   type Stamp,
   type StampedRecords,
 } from './load-stamp.ts';
+import type { LoadSteps, RunStep } from './load-steps.ts';
 import type { Parcels } from './parcels.ts';
 
 /** The pause before a table is written again, after the engine could not take it yet. */
@@ -58,20 +58,22 @@ export interface LoadRules extends StampedRecords, SendRules, ReceiveRules {
   readonly records: Uint8Array;
 }
 
-export class LoadReplica {
-  readonly find: RemoteStep<FindRequest, FoundKeys>;
+interface Topics {
+  find(request: FindRequest): Promise<FoundKeys>;
   /** Resolves with the indexes of the keys that clients have written since find(). */
-  readonly store: RemoteStep<StoreRequest, readonly number[]>;
+  store(request: StoreRequest): Promise<readonly number[]>;
+}
+
+export class LoadReplica {
+  readonly runStep: RunStep<Topics>;
   readonly #context: ReplicationContext;
   #isClosed = false;
 
-  constructor(context: ReplicationContext, link: LoadLink, parcels: Parcels) {
+  constructor(context: ReplicationContext, steps: LoadSteps, parcels: Parcels) {
     this.#context = context;
-    this.find = link.defineStep('find', (request: FindRequest) => {
-      return parcels.read(request.parcel, (records) => this.#find(request, records));
-    });
-    this.store = link.defineStep('store', (request: StoreRequest) => {
-      return parcels.read(request.parcel, (records) => this.#store(request, records));
+    this.runStep = steps.serve<Topics>({
+      find: (request) => parcels.read(request.parcel, (bytes) => this.#find(request, bytes)),
+      store: (request) => parcels.read(request.parcel, (bytes) => this.#store(request, bytes)),
     });
   }
 

@@ -8,10 +8,12 @@
 // progress, so any node takes any batch, and a batch may be repeated.
 
 import { hasCode, KvorumError } from '../../../base/errors.ts';
+import { drawId } from '../../../base/host/host.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
 import { fromMillis, type HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import type { MemberIndex, SlotAt } from '../../../dynamo/protocol/addressing.ts';
+import type { PeerCalls } from '../../../dynamo/protocol/calls/peer-call.ts';
 import { localFirst } from '../../../dynamo/protocol/cluster-view.ts';
 import { refuseDropped } from '../../../dynamo/protocol/keyspace.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
@@ -27,10 +29,11 @@ import {
 } from './batch-coordinator.ts';
 import { listDeadSlots } from './deleted-slots.ts';
 import { type BatchResult, type LoadException, readSections } from './load-batch.ts';
-import { LoadLink, type PeerCalls, type RemoteStep } from './load-link.ts';
+import { askLiveMembers } from './load-link.ts';
 import { findMissingCopies, nameReplicas } from './load-quorum.ts';
 import { LoadReplica } from './load-replica.ts';
 import { chooseLoadTime } from './load-stamp.ts';
+import { LoadSteps, type RunStep } from './load-steps.ts';
 import { ParcelMemory } from './parcel-memory.ts';
 import { Parcels, tooManyBatches } from './parcels.ts';
 import { UnfinishedRestores } from './unfinished-restores.ts';
@@ -88,44 +91,49 @@ interface BatchPart extends SlotSpan {
   readonly bytes: Buffer;
 }
 
+interface Topics {
+  survey(keyspace: KeyspaceNumber): Occupation & { hasDeadKeys: boolean };
+  lease(lease: Lease): void;
+  coordinate(batch: CoordinatedBatch): Promise<BatchResult>;
+}
+
 export class Loads {
   readonly restores: UnfinishedRestores;
   /** A batch that is in this memory reaches the job without a copy. */
   readonly memory: ParcelMemory;
   readonly #context: ReplicationContext;
   readonly #dependencies: LoadsDependencies;
-  readonly #link: LoadLink;
   readonly #parcels: Parcels;
   readonly #replicas: LoadReplica;
-  readonly #survey: RemoteStep<KeyspaceNumber, Occupation & { hasDeadKeys: boolean }>;
-  readonly #setLease: RemoteStep<Lease, void>;
-  readonly #coordinate: RemoteStep<CoordinatedBatch, BatchResult>;
+  readonly #runStep: RunStep<Topics>;
   #batchCount = 0;
 
   constructor(context: ReplicationContext, dependencies: LoadsDependencies) {
     const { calls, jobs } = dependencies;
     const memory = new ParcelMemory(context.clock, jobs);
-    const link = new LoadLink(context, calls);
-    const parcels = new Parcels(context, { calls, link, memory });
-    const replicas = new LoadReplica(context, link, parcels);
+    const link = { calls, context };
+    const steps = new LoadSteps(link);
+    const parcels = new Parcels(link, steps, memory);
+    const replicas = new LoadReplica(context, steps, parcels);
     this.#context = context;
     this.#dependencies = dependencies;
     this.memory = memory;
-    this.#link = link;
     this.#parcels = parcels;
     this.#replicas = replicas;
-    this.restores = new UnfinishedRestores(context, link, dependencies.isInPurge);
-    this.#survey = link.defineStep('survey', (keyspace: KeyspaceNumber) => {
-      const hasDeadKeys = listDeadSlots(context, keyspace).length > 0;
-      return { ...this.#readOccupation(keyspace), hasDeadKeys };
-    });
-    this.#setLease = link.defineStep('lease', ({ isRunning, keyspace, time }: Lease) => {
-      if (isRunning) context.replica.loads.renew(keyspace, time);
-      else context.replica.loads.end(keyspace, time);
-    });
-    this.#coordinate = link.defineStep('coordinate', (batch: CoordinatedBatch) => {
-      const parts = { context, link, memory, parcels, replicas };
-      return new BatchCoordinator({ ...dependencies, ...parts }, batch).run();
+    this.restores = new UnfinishedRestores(context, steps, dependencies.isInPurge);
+    this.#runStep = steps.serve<Topics>({
+      survey: (keyspace) => {
+        const hasDeadKeys = listDeadSlots(context, keyspace).length > 0;
+        return { ...this.#readOccupation(keyspace), hasDeadKeys };
+      },
+      lease({ isRunning, keyspace, time }) {
+        if (isRunning) context.replica.loads.renew(keyspace, time);
+        else context.replica.loads.end(keyspace, time);
+      },
+      coordinate(batch) {
+        const parts = { context, memory, parcels, replicas };
+        return new BatchCoordinator({ ...dependencies, ...parts }, batch).run();
+      },
     });
   }
 
@@ -141,7 +149,9 @@ export class Loads {
   async begin(keyspace: KeyspaceNumber): Promise<BegunLoad | RefusedLoad> {
     const { replica, view } = this.#context;
     const { limits } = this.#dependencies;
-    const reports = await this.#link.askLiveMembers((member) => this.#survey(member, keyspace));
+    const reports = await askLiveMembers(view, (member) =>
+      this.#runStep(member, 'survey', keyspace),
+    );
     // The responses have brought the times of all earlier writes.
     const time = chooseLoadTime(replica.hybridClock.next());
     replica.hybridClock.observe(time);
@@ -166,17 +176,18 @@ export class Loads {
   }
 
   /** Tells the nodes that the load is running; see RunningLoads. */
-  async renew(keyspace: KeyspaceNumber, time: HybridTime): Promise<void> {
-    this.#checkLoad(keyspace, time);
-    const lease = { keyspace, time, isRunning: true };
-    await this.#link.askLiveMembers((member) => this.#setLease(member, lease));
+  renew(keyspace: KeyspaceNumber, time: HybridTime): Promise<void> {
+    return this.#setLease({ keyspace, time, isRunning: true });
   }
 
   /** Afterwards the live nodes add no further table of the load. */
-  async end(keyspace: KeyspaceNumber, time: HybridTime): Promise<void> {
-    this.#checkLoad(keyspace, time);
-    const lease = { keyspace, time, isRunning: false };
-    await this.#link.askLiveMembers((member) => this.#setLease(member, lease));
+  end(keyspace: KeyspaceNumber, time: HybridTime): Promise<void> {
+    return this.#setLease({ keyspace, time, isRunning: false });
+  }
+
+  async #setLease(lease: Lease): Promise<void> {
+    this.#checkLoad(lease.keyspace, lease.time);
+    await askLiveMembers(this.#context.view, (member) => this.#runStep(member, 'lease', lease));
   }
 
   /** Rejects with DISK_FULL unless the disks have room for a load of this size. */
@@ -259,11 +270,11 @@ export class Loads {
     const { bytes, fromSlot, toSlot } = part;
     const candidates = this.#listCoordinators(keyspace, fromSlot);
     for (const member of candidates) {
-      const parcel = this.#link.drawId();
+      const parcel = drawId(this.#context.random);
       try {
         await this.#parcels.send(member, parcel, bytes);
         const batch = { keyspace, time, fromSlot, toSlot, encodingLimits, parcel };
-        return await this.#coordinate(member, batch);
+        return await this.#runStep(member, 'coordinate', batch);
       } catch (error) {
         const isOwnFault = DISK_ERRORS.some((code) => hasCode(error, code));
         if (!isOwnFault || member === candidates.at(-1)) throw error;

@@ -1,4 +1,4 @@
-// Carries the bytes for a step of a load (load-link.ts) ahead of it as a parcel, in pieces that are
+// Carries the bytes for a step of a load (load-steps.ts) ahead of it as a parcel, in pieces that are
 // small enough not to delay the requests of clients. Parcels are in memory only (parcel-memory.ts),
 // and their total size is limited. A piece crosses the link to another data center once, and a
 // member there passes it on.
@@ -13,7 +13,8 @@ import { PeerCall, type PeerRequest } from '../../../dynamo/protocol/calls/peer-
 import { byDataCenter } from '../../../dynamo/protocol/cluster-view.ts';
 import { record, U32, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { type LoadLink, type PeerCalls, type RemoteStep, TIMEOUT_FACTOR } from './load-link.ts';
+import { callMember, type LoadLink, TIMEOUT_FACTOR } from './load-link.ts';
+import type { LoadSteps, RunStep } from './load-steps.ts';
 import type { ParcelMemory } from './parcel-memory.ts';
 
 /** The allocator reuses buffers of this size, but maps fresh pages for those above 256 KiB. */
@@ -45,27 +46,19 @@ interface Parcel {
   lease?: Timer;
 }
 
-interface ParcelsDependencies {
-  readonly calls: PeerCalls;
-  readonly link: LoadLink;
-  readonly memory: ParcelMemory;
-}
-
 export class Parcels {
   readonly #context: ReplicationContext;
-  readonly #calls: PeerCalls;
   readonly #link: LoadLink;
   readonly #memory: ParcelMemory;
   readonly #parcels = new Map<number, Parcel>();
-  readonly #dropParcel: RemoteStep<number, void>;
+  readonly #runStep: RunStep<{ drop(parcel: number): void }>;
 
-  constructor(context: ReplicationContext, { calls, link, memory }: ParcelsDependencies) {
-    this.#context = context;
-    this.#calls = calls;
+  constructor(link: LoadLink, steps: LoadSteps, memory: ParcelMemory) {
+    this.#context = link.context;
     this.#link = link;
     this.#memory = memory;
-    calls.handle(LOAD_PIECE, (piece) => this.#receive(piece));
-    this.#dropParcel = link.defineStep('drop', (parcel: number) => this.#remove(parcel));
+    link.calls.handle(LOAD_PIECE, (piece) => this.#receive(piece));
+    this.#runStep = steps.serve({ drop: (parcel: number) => this.#remove(parcel) });
   }
 
   close(): void {
@@ -109,7 +102,7 @@ export class Parcels {
       const receivers = members.filter((member) => !failures.has(member));
       const nodes = receivers.map((member) => view.nodeNumber(member));
       const options = { budgetMs: TIMEOUT_FACTOR * requestMs, nodes, isRelayed: true };
-      const responses = (await this.#calls.broadcast(request, options)) ?? [];
+      const responses = (await this.#link.calls.broadcast(request, options)) ?? [];
       if (responses.length === receivers.length && !responses.includes(false)) return;
       // Direct requests tell a lost relay from a member that has failed.
       const repeats = receivers.map(async (member) => {
@@ -139,13 +132,14 @@ export class Parcels {
   }
 
   async #sendPiece(member: MemberIndex, request: PeerRequest<boolean>): Promise<void> {
-    const hasRoom = await this.#link.call(member, request);
+    const hasRoom = await callMember(this.#link, member, request);
     if (!hasRoom) throw tooManyBatches(this.#context.view.nameOf(member));
   }
 
   /** A member that misses this request drops the parcel when its lease ends. */
   drop(member: MemberIndex, parcel: number): void {
-    if (this.#context.view.isAlive(member)) this.#dropParcel(member, parcel).catch(() => undefined);
+    if (!this.#context.view.isAlive(member)) return;
+    this.#runStep(member, 'drop', parcel).catch(() => undefined);
   }
 
   /**

@@ -8,7 +8,7 @@
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber } from '../../../base/ids.ts';
 import { formatRelease, RESTORE_SURVEY_RELEASE } from '../../../base/release.ts';
-import { SlotSet, type SlotSpan } from '../../../base/slot-set.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import {
   EMPTY_VECTOR,
@@ -23,8 +23,9 @@ import {
   findDeletedSlots,
   mergeWatermarks,
 } from './deleted-slots.ts';
-import type { LoadLink, RemoteStep } from './load-link.ts';
+import { askLiveMembers } from './load-link.ts';
 import { findMissingCopies } from './load-quorum.ts';
+import type { LoadSteps, RunStep } from './load-steps.ts';
 import { ENDED, type RestoreRecord, RestoreRecords } from './restore-records.ts';
 
 /** A member that has missed the begin or the end of a restore learns of it within this time. */
@@ -42,32 +43,32 @@ export interface RestoreSurvey extends DeletedSlots {
 
 type RecordsByMember = ReadonlyMap<MemberIndex, readonly RestoreRecord[]>;
 
+type PurgeCheck = (at: SlotAt) => boolean;
+
+function defineTopics(context: ReplicationContext, own: RestoreRecords, isInPurge: PurgeCheck) {
+  return {
+    'read-restores': (keyspaces: readonly KeyspaceNumber[]) => own.read(keyspaces),
+    'write-restores': (records: readonly RestoreRecord[]) => own.write(records),
+    'read-watermarks': (keyspace: KeyspaceNumber) => mergeWatermarks(context, keyspace),
+    'find-deletes': (query: DeletesQuery) => {
+      const { dated, doubtful } = findDeletedSlots(context, query, isInPurge);
+      return { dated: dated.spans(), doubtful: doubtful.spans() };
+    },
+  };
+}
+
 export class UnfinishedRestores {
   readonly #context: ReplicationContext;
-  readonly #link: LoadLink;
   readonly #own: RestoreRecords;
-  readonly #read: RemoteStep<readonly KeyspaceNumber[], RestoreRecord[]>;
-  readonly #write: RemoteStep<readonly RestoreRecord[], void>;
-  readonly #readWatermarks: RemoteStep<KeyspaceNumber, VersionVector>;
-  readonly #findDeletes: RemoteStep<DeletesQuery, Record<keyof DeletedSlots, SlotSpan[]>>;
+  readonly #runStep: RunStep<ReturnType<typeof defineTopics>>;
   #hasReadOwn = false;
   /** The monotonic time of the next repair, which is infinite during a repair. */
   #repairDueMs = 0;
 
-  constructor(context: ReplicationContext, link: LoadLink, isInPurge: (at: SlotAt) => boolean) {
-    const own = new RestoreRecords(context);
+  constructor(context: ReplicationContext, steps: LoadSteps, isInPurge: PurgeCheck) {
     this.#context = context;
-    this.#link = link;
-    this.#own = own;
-    this.#read = link.defineStep('read-restores', own.read.bind(own));
-    this.#write = link.defineStep('write-restores', own.write.bind(own));
-    this.#readWatermarks = link.defineStep('read-watermarks', (keyspace: KeyspaceNumber) => {
-      return mergeWatermarks(context, keyspace);
-    });
-    this.#findDeletes = link.defineStep('find-deletes', (query: DeletesQuery) => {
-      const { dated, doubtful } = findDeletedSlots(context, query, isInPurge);
-      return { dated: dated.spans(), doubtful: doubtful.spans() };
-    });
+    this.#own = new RestoreRecords(context);
+    this.#runStep = steps.serve(defineTopics(context, this.#own, isInPurge));
   }
 
   /** Returns the keyspaces with unfinished restores, as far as this member knows. */
@@ -123,8 +124,8 @@ export class UnfinishedRestores {
       throw new KvorumError('BAD_OPTION', why, 'It may just have ended. Run the command again.');
     }
     const { purged = EMPTY_VECTOR, time } = record;
-    const reports = await this.#link.askLiveMembers((member) => {
-      return this.#findDeletes(member, { keyspace, purged });
+    const reports = await askLiveMembers(view, (member) => {
+      return this.#runStep(member, 'find-deletes', { keyspace, purged });
     });
     const shortage = findMissingCopies(view, { keyspace, ...ALL_SLOTS }, [...reports.keys()]);
     if (shortage !== undefined) throw shortage;
@@ -141,20 +142,21 @@ export class UnfinishedRestores {
   }
 
   #readAll(keyspaces: readonly KeyspaceNumber[]): Promise<RecordsByMember> {
-    return this.#link.askLiveMembers((member) => this.#read(member, keyspaces));
+    const { view } = this.#context;
+    return askLiveMembers(view, (member) => this.#runStep(member, 'read-restores', keyspaces));
   }
 
   async #writeAll(records: readonly RestoreRecord[]): Promise<void> {
-    const stored = await this.#link.askLiveMembers((member) => this.#write(member, records));
+    const { view } = this.#context;
+    const stored = await askLiveMembers(view, (at) => this.#runStep(at, 'write-restores', records));
     if (stored.size === 0) throw NOT_RECORDED;
   }
 
   /** A watermark that is missing from the result can only make more slots doubtful. */
   async #mergeAllWatermarks(keyspace: KeyspaceNumber): Promise<VersionVector> {
-    if (!this.#context.view.hasRelease(RESTORE_SURVEY_RELEASE)) {
-      return mergeWatermarks(this.#context, keyspace);
-    }
-    const all = await this.#link.askLiveMembers((each) => this.#readWatermarks(each, keyspace));
+    const { view } = this.#context;
+    if (!view.hasRelease(RESTORE_SURVEY_RELEASE)) return mergeWatermarks(this.#context, keyspace);
+    const all = await askLiveMembers(view, (at) => this.#runStep(at, 'read-watermarks', keyspace));
     return all.values().reduce(mergeVectors, EMPTY_VECTOR);
   }
 
@@ -182,13 +184,13 @@ export class UnfinishedRestores {
     if (keyspaces.length === 0) return;
     const reports = await this.#readAll(keyspaces);
     const latest = selectLatest(reports);
-    await this.#link.askLiveMembers(async (member) => {
+    await askLiveMembers(this.#context.view, async (member) => {
       const known = reports.get(member);
       if (known === undefined) return;
       const missed = latest.filter(({ keyspace, time }) => {
         return !known.some((each) => each.keyspace === keyspace && each.time === time);
       });
-      if (missed.length > 0) await this.#write(member, missed);
+      if (missed.length > 0) await this.#runStep(member, 'write-restores', missed);
     });
   }
 }

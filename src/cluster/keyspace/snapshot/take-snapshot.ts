@@ -12,7 +12,7 @@
 // An attempt is repeated if an election, a flush, a new topology or a failure disturbs it.
 
 import { KvorumError } from '../../../base/errors.ts';
-import { sleep } from '../../../base/host/host.ts';
+import { drawId, sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
@@ -202,7 +202,7 @@ async function runAttempt(
 ): Promise<TakenSnapshot> {
   const { random, view } = dependencies.context;
   const { epoch } = view;
-  const id = random.u32() * 2 ** 20 + (random.u32() >>> 12);
+  const id = drawId(random);
   const send = dependencies.requestWithin(limitMs);
   const collectLogs = async (request: SnapshotRequest) => {
     const reports = members.map(async (member): Promise<[MemberIndex, LogsReport]> => {

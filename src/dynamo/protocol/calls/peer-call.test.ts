@@ -4,7 +4,7 @@ import * as fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../../../base/ids.ts';
-import { LOAD_STEP } from '../../../cluster/keyspace/bulk-load/load-link.ts';
+import { LOAD_STEP } from '../../../cluster/keyspace/bulk-load/load-steps.ts';
 import { LOAD_PIECE } from '../../../cluster/keyspace/bulk-load/parcels.ts';
 import { IS_EMPTY } from '../../../cluster/node/control/decisions/empty-cluster.ts';
 import { IS_DRAINED } from '../../../cluster/node/control/keyspaces/database-swapper.ts';

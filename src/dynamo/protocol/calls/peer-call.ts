@@ -10,6 +10,7 @@
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Codec } from '../field-codec.ts';
 
 /** A new call takes a number above 91, because earlier releases have used some of the gaps. */
@@ -63,6 +64,32 @@ export type CallName = keyof typeof CALL_KINDS;
 export interface PeerRequest<Response> {
   readonly bytes: Buffer;
   readonly call: { decodeResponse(bytes: Buffer): Response | undefined };
+}
+
+/** The buffers of the request are valid only until the handler returns. */
+export type CallHandler<Request, Response> = (
+  request: Request,
+) => MaybePromise<[Response] extends [null] ? void : Response>;
+
+export interface BroadcastOptions {
+  /** The time limit. A node that goes down is not awaited beyond the default limit. */
+  readonly budgetMs?: number;
+  /** The node numbers of the recipients; by default all other live nodes. */
+  readonly nodes?: readonly number[];
+  /** Whether one of the nodes passes the idempotent request on; see Peers.requestThrough(). */
+  readonly isRelayed?: boolean;
+}
+
+/** What the layers below node/server-link.ts need of it. */
+export interface PeerCalls {
+  handle<Request, Response>(
+    call: PeerCall<Request, Response>,
+    handler: NoInfer<CallHandler<Request, Response>>,
+  ): void;
+  broadcast<Response>(
+    request: PeerRequest<Response>,
+    options?: BroadcastOptions,
+  ): Promise<readonly Response[]> | undefined;
 }
 
 export class PeerCall<Request, Response> {

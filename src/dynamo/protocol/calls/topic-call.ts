@@ -1,5 +1,6 @@
 // A peer call that selects a function by its name, the topic. The signatures of the functions give
-// the types of the requests and responses, which must be plain JSON.
+// the types of the requests and responses, which must be plain JSON. The steps of a load are
+// topics too, but may outlast a request, and so have their own call (bulk-load/load-steps.ts).
 //
 //   request    JSON [topic, argument]
 //   response   JSON, or nothing if the node has no result or does not know the topic
@@ -8,7 +9,7 @@ import { badBytes } from '../../../base/bytes.ts';
 import { json } from './call-codecs.ts';
 import { type CallName, PeerCall, type PeerRequest } from './peer-call.ts';
 
-type Functions<Topics> = Record<keyof Topics, (argument: never) => unknown>;
+export type Functions<Topics> = Record<keyof Topics, (argument: never) => unknown>;
 type TopicPair = readonly [topic: PropertyKey, argument: unknown];
 
 export type ResultOf<Topics extends Functions<Topics>, Topic extends keyof Topics> = NonNullable<
