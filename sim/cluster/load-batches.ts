@@ -33,7 +33,7 @@ export function encodeBatch(keys: readonly SourceKey[]): Buffer {
   for (const each of keys) {
     const { expiresAt = 0 } = each;
     const key = Buffer.from(each.key);
-    if (!('strings' in each)) writer.addPayload(key, encodePayload(each));
+    if (!('strings' in each)) writer.addDumpPayload(key, encodePayload(each));
     else {
       const strings = each.strings.map((text) => ({ value: Buffer.from(text), expiresAt }));
       writer.addStrings(key, strings);

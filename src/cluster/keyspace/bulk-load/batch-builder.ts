@@ -46,8 +46,8 @@ import {
   BATCH_KEYS_MAX,
   type BatchEntry,
   type BatchResult,
+  type DumpPayload,
   type LoadException,
-  type LoadedPayload,
   type LoadedString,
   readEntry,
   readSections,
@@ -66,7 +66,7 @@ import {
 const CLIENT_KEY_BYTES_MAX = 16 * 1024;
 /** About the size of the version that the object of a loaded value gets. */
 const VERSION_BYTES = 32;
-/** A batch may grow to this size when its payloads are decompressed and become trees. */
+/** A batch may grow to this size when its DUMP payloads are decompressed and become trees. */
 const BUILT_BYTES_MAX = 160 * 1024 * 1024;
 /**
  * The size of the output, as a multiple of the batch. Keys and pages get half of it each, and
@@ -203,10 +203,12 @@ class BatchBuilder {
     const { key } = entry;
     this.#checkKey(key, CLIENT_KEY_BYTES_MAX);
     const isString = 'strings' in entry;
-    this.#endKey(isString ? this.#putStrings(key, entry.strings) : this.#putPayload(key, entry));
+    this.#endKey(
+      isString ? this.#putStrings(key, entry.strings) : this.#putDumpPayload(key, entry),
+    );
   }
 
-  #putPayload(key: Buffer, collection: LoadedPayload): LoadException | undefined {
+  #putDumpPayload(key: Buffer, collection: DumpPayload): LoadException | undefined {
     const expiresAt = this.#toClusterTime(collection.expiresAt);
     if (hasExpired(expiresAt, this.#order.nowMs)) return 'expired';
     const built = buildCollection(collection, this.#order);

@@ -36,11 +36,11 @@ import { type BuildOrder, type BuiltBatch, copyChunk, OUTPUT_FACTOR } from './ba
 import type { BatchResult, LoadException } from './load-batch.ts';
 import { findMissingCopies, listReplicas } from './load-quorum.ts';
 import type { Records } from './load-records.ts';
-import type { LoadReplica, ParcelOfRecords, StoreRequest } from './load-replica.ts';
+import type { LoadReplica, SentRecords, StoreRequest } from './load-replica.ts';
 import { combineFoundKeys, NO_PRESENT_KEYS, type Stamp } from './load-stamp.ts';
 import { BATCH_MS_MAX } from './load-steps.ts';
-import type { ParcelMemory } from './parcel-memory.ts';
-import type { Parcels } from './parcels.ts';
+import type { PayloadMemory } from './payload-memory.ts';
+import type { PayloadReference, StepPayloads } from './step-payloads.ts';
 
 /** The sweeper keeps the pages of a batch for this long, because their heads may still follow. */
 export const PAGES_KEPT_MS = BATCH_MS_MAX + 60_000;
@@ -48,19 +48,18 @@ export const PAGES_KEPT_MS = BATCH_MS_MAX + 60_000;
 export interface CoordinatorDependencies {
   readonly context: ReplicationContext;
   readonly jobs: Jobs;
-  readonly memory: ParcelMemory;
-  readonly parcels: Parcels;
+  readonly memory: PayloadMemory;
+  readonly payloads: StepPayloads;
   readonly replicas: LoadReplica;
   readonly runOnPages: RunOnPages;
   readonly timeLeadMs: () => number;
 }
 
-export interface CoordinatedBatch extends SlotSpan {
+export interface CoordinatedBatch extends SlotSpan, PayloadReference {
   readonly keyspace: KeyspaceNumber;
   /** The time at which the load began. */
   readonly time: HybridTime;
   readonly encodingLimits: EncodingLimits;
-  readonly parcel: number;
 }
 
 export class BatchCoordinator {
@@ -68,7 +67,7 @@ export class BatchCoordinator {
   readonly #context: ReplicationContext;
   readonly #batch: CoordinatedBatch;
   readonly #liveReplicas: readonly MemberIndex[];
-  readonly #parcelIds: number[] = [];
+  readonly #payloadIds: number[] = [];
   readonly #beganMs: number;
   /** The replicas that have completed all steps so far. */
   #members: readonly MemberIndex[];
@@ -88,9 +87,9 @@ export class BatchCoordinator {
    * that was needed, or with that of a leader.
    */
   async run(): Promise<BatchResult> {
-    const { memory, parcels } = this.#dependencies;
+    const { memory, payloads } = this.#dependencies;
     this.#requireQuorum(undefined);
-    return await parcels.read(this.#batch.parcel, async (batch) => {
+    return await payloads.read(this.#batch.parcel, async (batch) => {
       const output = memory.take(OUTPUT_FACTOR * batch.length);
       try {
         return await this.#store(await this.#build(batch, output));
@@ -141,7 +140,7 @@ export class BatchCoordinator {
 
   /** Resolves with the indexes of the keys that keep what they have. */
   async #storeTables({ keyRecords, pageRecords, siblingsMax }: BuiltBatch): Promise<Set<number>> {
-    const { parcels, replicas } = this.#dependencies;
+    const { payloads, replicas } = this.#dependencies;
     const { keyspace, time } = this.#batch;
     const deadlineMs = this.#beganMs + BATCH_MS_MAX;
     const release = this.#context.replica.loads.hold(keyspace);
@@ -166,8 +165,8 @@ export class BatchCoordinator {
       return new Set([...present.kept, ...overtaken]);
     } finally {
       release();
-      for (const parcel of this.#parcelIds) {
-        for (const member of this.#liveReplicas) parcels.drop(member, parcel);
+      for (const payload of this.#payloadIds) {
+        for (const member of this.#liveReplicas) payloads.drop(member, payload);
       }
     }
   }
@@ -182,12 +181,12 @@ export class BatchCoordinator {
     return [...others, ...own].flat();
   }
 
-  async #send({ bytes, outline }: Records): Promise<ParcelOfRecords> {
-    const { parcels } = this.#dependencies;
-    const parcel = drawId(this.#context.random);
-    this.#parcelIds.push(parcel);
-    await this.#step(parcels.spread(this.#members, parcel, asBuffer(bytes)));
-    return { keyspace: this.#batch.keyspace, parcel, outline };
+  async #send({ bytes, outline }: Records): Promise<SentRecords> {
+    const { payloads } = this.#dependencies;
+    const payload = drawId(this.#context.random);
+    this.#payloadIds.push(payload);
+    await this.#step(payloads.spread(this.#members, payload, asBuffer(bytes)));
+    return { keyspace: this.#batch.keyspace, parcel: payload, outline };
   }
 
   /** Resolves with the last of the dots. */
@@ -264,7 +263,7 @@ export class BatchCoordinator {
   }
 }
 
-/** Shared memory returns from a job as another object, which ParcelMemory would not recognize. */
+/** Shared memory returns from a job as another object, which PayloadMemory would not recognize. */
 function locateRecords(records: Records, output: Buffer): Records {
   const { buffer, byteOffset, length } = records.bytes;
   if (!(buffer instanceof SharedArrayBuffer)) return records;

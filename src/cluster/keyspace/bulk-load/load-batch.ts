@@ -6,11 +6,11 @@
 //
 //   kind 0    entry*, where entry is bytes key │ varint count │ content
 //             count > 0: that many strings, newest first: varint expiry │ bytes value
-//             count = 0: a collection: varint expiry │ u8 RDB version │ bytes payload
+//             count = 0: a collection: varint expiry │ u8 RDB version │ bytes DUMP payload
 //   kind 1    the items of a backup's part (slot-reads/slot-part.ts)
 //   kind 2    one chunk of a collection's pages (protocol/messages/collection-chunks.ts)
 //
-// A payload is that of DUMP without its footer: the type and the value, as in an RDB file. The main
+// A DUMP payload has no footer here, only the type and the value, as in an RDB file. The main
 // thread of a node reads only the headers of the sections.
 
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
@@ -46,7 +46,7 @@ export interface LoadedString {
   readonly expiresAt: number;
 }
 
-export interface LoadedPayload {
+export interface DumpPayload {
   readonly expiresAt: number;
   /** The RDB version that gives the payload's type its meaning. */
   readonly version: number;
@@ -55,7 +55,7 @@ export interface LoadedPayload {
 
 export type BatchEntry = { readonly key: Buffer } & (
   | { readonly strings: readonly LoadedString[] }
-  | LoadedPayload
+  | DumpPayload
 );
 
 /**
@@ -105,7 +105,7 @@ export class BatchWriter {
     }
   }
 
-  addPayload(key: Buffer, collection: LoadedPayload, slot = slotOf(key)): void {
+  addDumpPayload(key: Buffer, collection: DumpPayload, slot = slotOf(key)): void {
     const w = this.#beginEntry(slot, key, 0);
     w.varint(collection.expiresAt);
     w.u8(collection.version);

@@ -30,23 +30,22 @@ import {
   type StampedRecords,
 } from './load-stamp.ts';
 import type { LoadSteps, RunStep } from './load-steps.ts';
-import type { Parcels } from './parcels.ts';
+import type { PayloadReference, StepPayloads } from './step-payloads.ts';
 
 /** The pause before a table is written again, after the engine could not take it yet. */
 const RETRY_MS = { first: 100, last: 2_000 };
 
-export interface ParcelOfRecords {
+export interface SentRecords extends PayloadReference {
   readonly keyspace: KeyspaceNumber;
-  readonly parcel: number;
   readonly outline: RecordsOutline;
 }
 
-interface FindRequest extends ParcelOfRecords {
+interface FindRequest extends SentRecords {
   /** The time at which the load began. */
   readonly time: HybridTime;
 }
 
-export interface StoreRequest extends ParcelOfRecords {
+export interface StoreRequest extends SentRecords {
   readonly stamp: Stamp;
   readonly arePages: boolean;
   /** The cluster time after which the table must not be added. */
@@ -69,11 +68,11 @@ export class LoadReplica {
   readonly #context: ReplicationContext;
   #isClosed = false;
 
-  constructor(context: ReplicationContext, steps: LoadSteps, parcels: Parcels) {
+  constructor(context: ReplicationContext, steps: LoadSteps, payloads: StepPayloads) {
     this.#context = context;
     this.runStep = steps.serve<Topics>({
-      find: (request) => parcels.read(request.parcel, (bytes) => this.#find(request, bytes)),
-      store: (request) => parcels.read(request.parcel, (bytes) => this.#store(request, bytes)),
+      find: (request) => payloads.read(request.parcel, (bytes) => this.#find(request, bytes)),
+      store: (request) => payloads.read(request.parcel, (bytes) => this.#store(request, bytes)),
     });
   }
 

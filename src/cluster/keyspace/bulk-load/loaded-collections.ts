@@ -14,7 +14,7 @@ import { MemoryPages } from '../../../parts/datatypes/tree/memory-pages.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 import { readRestoredParts } from '../../../parts/rdb/restored-parts.ts';
-import type { LoadedPayload } from './load-batch.ts';
+import type { DumpPayload } from './load-batch.ts';
 
 /** The limit that RESTORE has by default for the decoded elements of a collection. */
 const DECODED_BYTES_MAX = 16 * 1024 * 1024;
@@ -35,7 +35,7 @@ interface BuildOptions {
 
 /** Throws BAD_BYTES if the payload is malformed. */
 export function buildCollection(
-  source: LoadedPayload,
+  source: DumpPayload,
   { encodingLimits, nowMs }: BuildOptions,
 ): BuiltCollection | 'expired' | 'too-large' {
   const read = finish(readRestoredParts(source, { nowMs, bytesMax: DECODED_BYTES_MAX }));

@@ -34,8 +34,8 @@ import { findMissingCopies, nameReplicas } from './load-quorum.ts';
 import { LoadReplica } from './load-replica.ts';
 import { chooseLoadTime } from './load-stamp.ts';
 import { LoadSteps, type RunStep } from './load-steps.ts';
-import { ParcelMemory } from './parcel-memory.ts';
-import { Parcels, tooManyBatches } from './parcels.ts';
+import { PayloadMemory } from './payload-memory.ts';
+import { StepPayloads, tooManyBatches } from './step-payloads.ts';
 import { UnfinishedRestores } from './unfinished-restores.ts';
 
 /** A node works on this many batches that commands have sent to it. A command sends two. */
@@ -100,25 +100,25 @@ interface Topics {
 export class Loads {
   readonly restores: UnfinishedRestores;
   /** A batch that is in this memory reaches the job without a copy. */
-  readonly memory: ParcelMemory;
+  readonly memory: PayloadMemory;
   readonly #context: ReplicationContext;
   readonly #dependencies: LoadsDependencies;
-  readonly #parcels: Parcels;
+  readonly #payloads: StepPayloads;
   readonly #replicas: LoadReplica;
   readonly #runStep: RunStep<Topics>;
   #batchCount = 0;
 
   constructor(context: ReplicationContext, dependencies: LoadsDependencies) {
     const { calls, jobs } = dependencies;
-    const memory = new ParcelMemory(context.clock, jobs);
+    const memory = new PayloadMemory(context.clock, jobs);
     const link = { calls, context };
     const steps = new LoadSteps(link);
-    const parcels = new Parcels(link, steps, memory);
-    const replicas = new LoadReplica(context, steps, parcels);
+    const payloads = new StepPayloads(link, steps, memory);
+    const replicas = new LoadReplica(context, steps, payloads);
     this.#context = context;
     this.#dependencies = dependencies;
     this.memory = memory;
-    this.#parcels = parcels;
+    this.#payloads = payloads;
     this.#replicas = replicas;
     this.restores = new UnfinishedRestores(context, steps, dependencies.isInPurge);
     this.#runStep = steps.serve<Topics>({
@@ -131,7 +131,7 @@ export class Loads {
         else context.replica.loads.end(keyspace, time);
       },
       coordinate(batch) {
-        const parts = { context, memory, parcels, replicas };
+        const parts = { context, memory, payloads, replicas };
         return new BatchCoordinator({ ...dependencies, ...parts }, batch).run();
       },
     });
@@ -139,7 +139,7 @@ export class Loads {
 
   close(): void {
     this.#replicas.close();
-    this.#parcels.close();
+    this.#payloads.close();
   }
 
   /**
@@ -270,16 +270,16 @@ export class Loads {
     const { bytes, fromSlot, toSlot } = part;
     const candidates = this.#listCoordinators(keyspace, fromSlot);
     for (const member of candidates) {
-      const parcel = drawId(this.#context.random);
+      const payload = drawId(this.#context.random);
       try {
-        await this.#parcels.send(member, parcel, bytes);
-        const batch = { keyspace, time, fromSlot, toSlot, encodingLimits, parcel };
+        await this.#payloads.send(member, payload, bytes);
+        const batch = { keyspace, time, fromSlot, toSlot, encodingLimits, parcel: payload };
         return await this.#runStep(member, 'coordinate', batch);
       } catch (error) {
         const isOwnFault = DISK_ERRORS.some((code) => hasCode(error, code));
         if (!isOwnFault || member === candidates.at(-1)) throw error;
       } finally {
-        this.#parcels.drop(member, parcel);
+        this.#payloads.drop(member, payload);
       }
     }
     const why = `no primary of slot ${fromSlot} is reachable`;

@@ -5,7 +5,7 @@ import { mutants, readOrExpectedError } from '../../../../test/support/inputs/te
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../../../base/ids.ts';
 import { LOAD_STEP } from '../../../cluster/keyspace/bulk-load/load-steps.ts';
-import { LOAD_PIECE } from '../../../cluster/keyspace/bulk-load/parcels.ts';
+import { LOAD_PIECE } from '../../../cluster/keyspace/bulk-load/step-payloads.ts';
 import { IS_EMPTY } from '../../../cluster/node/control/decisions/empty-cluster.ts';
 import { IS_DRAINED } from '../../../cluster/node/control/keyspaces/database-swapper.ts';
 import { SURVEY_KEYSPACES } from '../../../cluster/node/control/keyspaces/keyspace-survey.ts';
@@ -176,7 +176,7 @@ const SAMPLES = {
   ),
   'load-piece': sample(
     LOAD_PIECE,
-    [{ parcel: 300, totalBytes: 2, offset: 1, bytes: a }, '64 ac02 00000002 00000001 61'],
+    [{ payload: 300, totalBytes: 2, offset: 1, bytes: a }, '64 ac02 00000002 00000001 61'],
     [true, '01'],
   ),
   'load-step': sample(

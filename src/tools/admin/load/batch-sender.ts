@@ -10,7 +10,7 @@ import {
   BATCH_TARGET,
   type BatchResult,
   BatchWriter,
-  type LoadedPayload,
+  type DumpPayload,
   type LoadedString,
 } from '../../../cluster/keyspace/bulk-load/load-batch.ts';
 import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
@@ -76,11 +76,11 @@ export class BatchSender {
   }
 
   /** `builtBytes` is the size of the collection as trees, which may be many times its payload. */
-  addPayload(key: Buffer, collection: LoadedPayload, builtBytes: number): void {
+  addDumpPayload(key: Buffer, collection: DumpPayload, builtBytes: number): void {
     const slot = slotOf(key);
     this.#prepareFor(slot);
     this.#builtBytes += builtBytes;
-    this.#writer.addPayload(key, collection, slot);
+    this.#writer.addDumpPayload(key, collection, slot);
   }
 
   addSavedItems({ slot, items, keys }: Pick<SlotPart, 'slot' | 'items' | 'keys'>): void {

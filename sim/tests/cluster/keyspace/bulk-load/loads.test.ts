@@ -6,7 +6,7 @@ import {
   BATCH_KEYS_MAX,
   BatchWriter,
 } from '../../../../../src/cluster/keyspace/bulk-load/load-batch.ts';
-import { ParcelMemory } from '../../../../../src/cluster/keyspace/bulk-load/parcel-memory.ts';
+import { PayloadMemory } from '../../../../../src/cluster/keyspace/bulk-load/payload-memory.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../../../../src/dynamo/ring/slot.ts';
 import { BackupChain, registerConsumer } from '../../../../cluster/backup-chain.ts';
@@ -235,7 +235,9 @@ test('a node refuses malformed batches, and stores nothing of them', async () =>
     ]),
     'has a key in another slot': write((w) => w.addStrings(key, strings, slotOf(Buffer.of(1)))),
     'has a long key': write((w) => w.addStrings(Buffer.alloc(20_000), strings)),
-    'has no payload': write((w) => w.addPayload(key, { expiresAt: 0, version: 10, payload: key })),
+    'has no payload': write((w) =>
+      w.addDumpPayload(key, { expiresAt: 0, version: 10, payload: key }),
+    ),
     'has no object': write((w) => w.addSavedItems(slotOf(key), Buffer.alloc(20, 1))),
     'has too many values': write((w) => w.addStrings(key, new Array(100_001).fill(strings[0]))),
     'has too many keys': write((w) => {
@@ -268,7 +270,7 @@ test('a load checks for room, and a replica without room refuses its table', asy
 });
 
 test('the batches of a load reuse their memory, also after a refused batch', async (t) => {
-  const take = t.mock.method(ParcelMemory.prototype, 'take');
+  const take = t.mock.method(PayloadMemory.prototype, 'take');
   const countBuffers = () => new Set(take.mock.calls.map(({ result }) => result?.buffer)).size;
   const s = await LoadScenario.start();
   const batches = ['a', 'b', 'c', 'd'].map((name): SourceKey[] => {

@@ -90,7 +90,11 @@ export class TableWriter {
     if (parts !== undefined) {
       const { payload, version } = payloadOfCollection(found.type, parts);
       const builtBytes = sizeOfValue({ value: found.envelope, isCollection: true });
-      this.#sender.addPayload(key, { payload, version, expiresAt: found.expiresAt }, builtBytes);
+      this.#sender.addDumpPayload(
+        key,
+        { payload, version, expiresAt: found.expiresAt },
+        builtBytes,
+      );
       return true;
     }
     // A batch has room for one more value of the maximum size, and a stream entry may be larger.

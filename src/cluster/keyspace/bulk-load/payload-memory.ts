@@ -12,7 +12,7 @@ const CAPACITY_MIN = 4096;
 /** The budgets count requested bytes, so a small request must not hold a large buffer. */
 const OVERSIZE_FACTOR_MAX = 4;
 
-export class ParcelMemory {
+export class PayloadMemory {
   readonly #clock: Clock;
   readonly #jobs: Jobs;
   readonly #references = new Map<ArrayBufferLike, number>();
@@ -48,7 +48,7 @@ export class ParcelMemory {
   /** Nothing may read or write the bytes after their last release, not even a job. */
   release({ buffer }: Buffer): void {
     const references = this.#references.get(buffer);
-    assert(references !== undefined, 'the bytes of a parcel are released once for each reference');
+    assert(references !== undefined, 'the bytes of a payload are released once for each reference');
     if (references > 1) {
       this.#references.set(buffer, references - 1);
       return;

@@ -1,12 +1,12 @@
 import { deepEqual, equal, notEqual, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../../sim/world/sim-host.ts';
-import { ParcelMemory } from './parcel-memory.ts';
+import { PayloadMemory } from './payload-memory.ts';
 
 function createMemory() {
   const world = new SimWorld(1);
   const { clock, jobs } = world.node('n1').boot();
-  return { world, memory: new ParcelMemory(clock, jobs) };
+  return { world, memory: new PayloadMemory(clock, jobs) };
 }
 
 test('memory is reused only after its last reference is released', () => {

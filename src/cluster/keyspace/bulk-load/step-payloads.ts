@@ -1,7 +1,7 @@
-// Carries the bytes for a step of a load (load-steps.ts) ahead of it as a parcel, in pieces that are
-// small enough not to delay the requests of clients. Parcels are in memory only (parcel-memory.ts),
-// and their total size is limited. A piece crosses the link to another data center once, and a
-// member there passes it on.
+// Carries the bytes for a step of a load (load-steps.ts) ahead of it, in pieces that are small
+// enough not to delay the requests of clients. These payloads are in memory only
+// (payload-memory.ts), and their total size is limited. A piece crosses the link to another data
+// center once, and a member there passes it on.
 
 import { badBytes } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
@@ -15,30 +15,36 @@ import { record, U32, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { callMember, type LoadLink, TIMEOUT_FACTOR } from './load-link.ts';
 import type { LoadSteps, RunStep } from './load-steps.ts';
-import type { ParcelMemory } from './parcel-memory.ts';
+import type { PayloadMemory } from './payload-memory.ts';
 
 /** The allocator reuses buffers of this size, but maps fresh pages for those above 256 KiB. */
 const PIECE_BYTES = 224 * 1024;
 const PIECES_IN_FLIGHT = 4;
-/** A node takes no further parcel while it has this much. That is enough for several loads. */
-const PARCEL_BYTES_MAX = 96 * 1024 * 1024;
-/** A parcel whose sender has vanished is dropped after this time, or sooner if room is needed. */
-const IDLE_PARCEL_MS = { most: 300_000, least: 60_000 };
+/** A node takes no further payload while it has this much. That is enough for several loads. */
+const PAYLOAD_BYTES_MAX = 96 * 1024 * 1024;
+/** A payload whose sender has vanished is dropped after this time, or sooner if room is needed. */
+const IDLE_PAYLOAD_MS = { most: 300_000, least: 60_000 };
 
 interface Piece {
-  readonly parcel: number;
+  readonly payload: number;
   readonly totalBytes: number;
   readonly offset: number;
   readonly bytes: Buffer;
 }
 
-/** The response says whether the receiver has room for the parcel. */
+/** The response says whether the receiver has room for the payload. */
 export const LOAD_PIECE = new PeerCall('load-piece', {
-  request: record<Piece>({ parcel: VARINT, totalBytes: U32, offset: U32, bytes: REMAINING_BYTES }),
+  request: record<Piece>({ payload: VARINT, totalBytes: U32, offset: U32, bytes: REMAINING_BYTES }),
   response: BOOLEAN,
 });
 
-interface Parcel {
+/** How the argument of a step names its payload. */
+export interface PayloadReference {
+  /** The id of the payload. The name of this field is part of the protocol. */
+  readonly parcel: number;
+}
+
+interface StoredPayload {
   readonly bytes: Buffer;
   /** The offsets of the pieces that have not arrived. */
   readonly missing: Set<number>;
@@ -46,59 +52,59 @@ interface Parcel {
   lease?: Timer;
 }
 
-export class Parcels {
+export class StepPayloads {
   readonly #context: ReplicationContext;
   readonly #link: LoadLink;
-  readonly #memory: ParcelMemory;
-  readonly #parcels = new Map<number, Parcel>();
-  readonly #runStep: RunStep<{ drop(parcel: number): void }>;
+  readonly #memory: PayloadMemory;
+  readonly #payloads = new Map<number, StoredPayload>();
+  readonly #runStep: RunStep<{ drop(payload: number): void }>;
 
-  constructor(link: LoadLink, steps: LoadSteps, memory: ParcelMemory) {
+  constructor(link: LoadLink, steps: LoadSteps, memory: PayloadMemory) {
     this.#context = link.context;
     this.#link = link;
     this.#memory = memory;
     link.calls.handle(LOAD_PIECE, (piece) => this.#receive(piece));
-    this.#runStep = steps.serve({ drop: (parcel: number) => this.#remove(parcel) });
+    this.#runStep = steps.serve({ drop: (payload: number) => this.#remove(payload) });
   }
 
   close(): void {
-    for (const parcel of this.#parcels.keys()) this.#remove(parcel);
+    for (const payload of this.#payloads.keys()) this.#remove(payload);
   }
 
   /**
    * Rejects with NO_ANSWER or OVERLOADED. The caller must call drop() in any case. After a
-   * rejection, late pieces may be read from reused memory, so the member must not use the parcel.
+   * rejection, late pieces may be read from reused memory, so the member must not use the payload.
    */
-  async send(member: MemberIndex, parcel: number, bytes: Buffer): Promise<void> {
+  async send(member: MemberIndex, payload: number, bytes: Buffer): Promise<void> {
     const { view } = this.#context;
     if (member === view.self) {
-      this.#parcels.set(parcel, { bytes: this.#memory.share(bytes), missing: new Set() });
+      this.#payloads.set(payload, { bytes: this.#memory.share(bytes), missing: new Set() });
       return;
     }
-    await this.#forEachPiece(parcel, bytes, (request) => this.#sendPiece(member, request));
+    await this.#forEachPiece(payload, bytes, (request) => this.#sendPiece(member, request));
   }
 
   /** Returns a function that is like send(), and must be called for each of the members. */
   spread(
     members: readonly MemberIndex[],
-    parcel: number,
+    payload: number,
     bytes: Buffer,
   ): (member: MemberIndex) => Promise<void> {
     const [, ...far] = byDataCenter(this.#context.view, members);
-    const relays = far.map((group) => ({ group, failing: this.#relay(group, parcel, bytes) }));
+    const relays = far.map((group) => ({ group, failing: this.#relay(group, payload, bytes) }));
     return async (member) => {
       const relay = relays.find(({ group }) => group.includes(member));
-      if (relay === undefined) return await this.send(member, parcel, bytes);
+      if (relay === undefined) return await this.send(member, payload, bytes);
       const failure = (await relay.failing).get(member);
       if (failure !== undefined) throw failure;
     };
   }
 
-  /** Sends a parcel to members of one data center. Resolves with the errors of those that fail. */
-  async #relay(members: readonly MemberIndex[], parcel: number, bytes: Buffer) {
+  /** Sends a payload to members of one data center. Resolves with the errors of those that fail. */
+  async #relay(members: readonly MemberIndex[], payload: number, bytes: Buffer) {
     const { requestMs, view } = this.#context;
     const failures = new Map<MemberIndex, KvorumError>();
-    await this.#forEachPiece(parcel, bytes, async (request) => {
+    await this.#forEachPiece(payload, bytes, async (request) => {
       const receivers = members.filter((member) => !failures.has(member));
       const nodes = receivers.map((member) => view.nodeNumber(member));
       const options = { budgetMs: TIMEOUT_FACTOR * requestMs, nodes, isRelayed: true };
@@ -119,7 +125,7 @@ export class Parcels {
   }
 
   async #forEachPiece(
-    parcel: number,
+    payload: number,
     bytes: Buffer,
     send: (request: PeerRequest<boolean>) => Promise<void>,
   ): Promise<void> {
@@ -127,7 +133,7 @@ export class Parcels {
     await fanOut(listOffsets(totalBytes), PIECES_IN_FLIGHT, async (offset) => {
       await this.#context.budget.turn('backup');
       const piece = bytes.subarray(offset, offset + PIECE_BYTES);
-      await send(LOAD_PIECE.encode({ parcel, totalBytes, offset, bytes: piece }));
+      await send(LOAD_PIECE.encode({ payload, totalBytes, offset, bytes: piece }));
     });
   }
 
@@ -136,24 +142,24 @@ export class Parcels {
     if (!hasRoom) throw tooManyBatches(this.#context.view.nameOf(member));
   }
 
-  /** A member that misses this request drops the parcel when its lease ends. */
-  drop(member: MemberIndex, parcel: number): void {
+  /** A member that misses this request drops the payload when its lease ends. */
+  drop(member: MemberIndex, payload: number): void {
     if (!this.#context.view.isAlive(member)) return;
-    this.#runStep(member, 'drop', parcel).catch(() => undefined);
+    this.#runStep(member, 'drop', payload).catch(() => undefined);
   }
 
   /**
-   * Lends the bytes of a parcel that has arrived. They stay valid until `read` has settled, even if
-   * the parcel is dropped meanwhile. Rejects with NO_ANSWER.
+   * Lends the bytes of a payload that has arrived. They stay valid until `read` has settled, even
+   * if the payload is dropped meanwhile. Rejects with NO_ANSWER.
    */
   async read<Result>(id: number, read: (bytes: Buffer) => Promise<Result>): Promise<Result> {
-    const parcel = this.#parcels.get(id);
-    if (parcel?.missing.size !== 0) {
+    const payload = this.#payloads.get(id);
+    if (payload?.missing.size !== 0) {
       const why = 'a batch was lost on its way, or its receiver has restarted';
       throw new KvorumError('NO_ANSWER', why, 'Send the batch again.');
     }
-    this.#renew(id, parcel);
-    const bytes = this.#memory.share(parcel.bytes);
+    this.#renew(id, payload);
+    const bytes = this.#memory.share(payload.bytes);
     try {
       return await read(bytes);
     } finally {
@@ -161,47 +167,47 @@ export class Parcels {
     }
   }
 
-  #receive({ bytes, offset, parcel: id, totalBytes }: Piece): boolean {
-    let parcel = this.#parcels.get(id);
-    if (parcel === undefined) {
+  #receive({ bytes, offset, payload: id, totalBytes }: Piece): boolean {
+    let payload = this.#payloads.get(id);
+    if (payload === undefined) {
       if (!this.#makeRoom()) return false;
       const missing = new Set(listOffsets(totalBytes));
-      parcel = { bytes: this.#memory.take(totalBytes), missing };
-      this.#parcels.set(id, parcel);
+      payload = { bytes: this.#memory.take(totalBytes), missing };
+      this.#payloads.set(id, payload);
     }
-    this.#renew(id, parcel);
-    if (bytes.length !== Math.min(PIECE_BYTES, parcel.bytes.length - offset)) {
-      throw badBytes('a piece does not fit into its parcel');
+    this.#renew(id, payload);
+    if (bytes.length !== Math.min(PIECE_BYTES, payload.bytes.length - offset)) {
+      throw badBytes('a piece does not fit into its payload');
     }
-    if (parcel.missing.delete(offset)) bytes.copy(parcel.bytes, offset);
+    if (payload.missing.delete(offset)) bytes.copy(payload.bytes, offset);
     return true;
   }
 
-  /** Returns whether a further parcel may arrive. */
+  /** Returns whether a further payload may arrive. */
   #makeRoom(): boolean {
-    const idleSinceMs = this.#context.clock.monotonicMs() - IDLE_PARCEL_MS.least;
-    let heldBytes = this.#parcels.values().reduce((sum, { bytes }) => sum + bytes.length, 0);
-    for (const [id, { bytes, usedMs = idleSinceMs }] of this.#parcels) {
-      if (heldBytes < PARCEL_BYTES_MAX || usedMs >= idleSinceMs) continue;
+    const idleSinceMs = this.#context.clock.monotonicMs() - IDLE_PAYLOAD_MS.least;
+    let heldBytes = this.#payloads.values().reduce((sum, { bytes }) => sum + bytes.length, 0);
+    for (const [id, { bytes, usedMs = idleSinceMs }] of this.#payloads) {
+      if (heldBytes < PAYLOAD_BYTES_MAX || usedMs >= idleSinceMs) continue;
       this.#remove(id);
       heldBytes -= bytes.length;
     }
-    return heldBytes < PARCEL_BYTES_MAX;
+    return heldBytes < PAYLOAD_BYTES_MAX;
   }
 
-  #renew(id: number, parcel: Parcel): void {
+  #renew(id: number, payload: StoredPayload): void {
     const { clock } = this.#context;
-    parcel.usedMs = clock.monotonicMs();
-    parcel.lease?.cancel();
-    parcel.lease = clock.after(IDLE_PARCEL_MS.most, () => this.#remove(id));
+    payload.usedMs = clock.monotonicMs();
+    payload.lease?.cancel();
+    payload.lease = clock.after(IDLE_PAYLOAD_MS.most, () => this.#remove(id));
   }
 
   #remove(id: number): void {
-    const parcel = this.#parcels.get(id);
-    if (parcel === undefined) return;
-    this.#parcels.delete(id);
-    parcel.lease?.cancel();
-    this.#memory.release(parcel.bytes);
+    const payload = this.#payloads.get(id);
+    if (payload === undefined) return;
+    this.#payloads.delete(id);
+    payload.lease?.cancel();
+    this.#memory.release(payload.bytes);
   }
 }
 
