@@ -50,7 +50,7 @@ export interface CopiesRequest {
   /** Whether the parts are whole instead of chunked (slot-part.ts). */
   readonly includesPages?: boolean | undefined;
   /** Replaces the copies that were read, before their digests and keys are counted. */
-  readonly convert?: (copies: Copies) => Promise<Copies>;
+  readonly convert?: ((copies: Copies) => Promise<Copies>) | undefined;
 }
 
 /** Consecutive slots that are read from the same members. */

@@ -21,6 +21,7 @@ import type {
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { type ChunkPortion, encodeChunkPart, withToken } from '../slot-reads/collection-parts.ts';
 import {
+  type Copies,
   type CopiesPortion,
   type CopiesRequest,
   QuorumCopies,
@@ -98,9 +99,10 @@ export class Snapshots {
   /** See QuorumCopies.readPortion(). */
   async copies(target: SnapshotKeyspace, request: SnapshotPortionRequest): Promise<CopiesPortion> {
     const { copies, keyspace, source } = this.#open(target);
-    const portion = await this.#read(source, async () => {
-      const stored = await copies.readPortion({ ...request, keyspace: keyspace.number });
-      return request.isMerged ? await assembleStrings(source, keyspace.number, stored) : stored;
+    const assemble = (stored: Copies) => assembleStrings(source, keyspace.number, stored);
+    const convert = request.isMerged ? assemble : undefined;
+    const portion = await this.#read(source, () => {
+      return copies.readPortion({ ...request, keyspace: keyspace.number, convert });
     });
     if (!request.isMerged || keyspace.merge === undefined) return portion;
     const { merger } = this.#dependencies;
