@@ -16,17 +16,14 @@ import {
 } from '../keyspace/restore/restore-writes.ts';
 import { type RestoreRequest, Restorer } from '../keyspace/restore/restorer.ts';
 import { withAssembledStrings } from '../keyspace/slot-reads/assembled-strings.ts';
-import {
-  type ChunkPortion,
-  encodeChunkPart,
-  withToken,
-} from '../keyspace/slot-reads/collection-parts.ts';
+import { type ChunkPortion, withToken } from '../keyspace/slot-reads/collection-parts.ts';
 import { createLiveSource } from '../keyspace/slot-reads/copy-source.ts';
 import {
   type CopiesPortion,
   type CopiesRequest,
   QuorumCopies,
 } from '../keyspace/slot-reads/quorum-copies.ts';
+import { encodeParts, toChunkPart } from '../keyspace/slot-reads/slot-part.ts';
 import { findUnseenDataCenters } from '../keyspace/slot-reads/slot-survey.ts';
 import { listLiveMembers } from '../keyspace/snapshot/take-snapshot.ts';
 
@@ -108,7 +105,10 @@ export class Backup {
     if (result.length === 0) return { parts: result, next: undefined };
     const r = new ByteReader(result);
     const next = r.bytes();
-    return { parts: encodeChunkPart(slot, r.rest()), next: next.length === 0 ? undefined : next };
+    return {
+      parts: encodeParts([toChunkPart(slot, r.rest())]),
+      next: next.length === 0 ? undefined : next,
+    };
   }
 
   /** Restores one portion of a backup. Rejects with the errors of Restorer.restore(). */

@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ACTIVE_ACTIVE_RELEASE } from '../../../../src/base/release.ts';
-import { decodeParts } from '../../../../src/cluster/keyspace/restore/restorer.ts';
+import { decodeParts } from '../../../../src/cluster/keyspace/slot-reads/slot-part.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
 import { readinessOf } from '../../../../src/server/reports/readiness.ts';
 import { findReleaseOfPart } from '../../../../src/tools/admin/backup/needed-release.ts';

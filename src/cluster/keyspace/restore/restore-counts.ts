@@ -19,7 +19,7 @@ import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import { hasOnlyExpiredFields, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import { decodeItems } from '../slot-reads/slot-items.ts';
-import { readPart } from '../slot-reads/slot-part.ts';
+import { decodeParts } from '../slot-reads/slot-part.ts';
 
 const plain = new PlainObject();
 
@@ -108,8 +108,7 @@ export function countSavedKeys(parts: Buffer, known: KnownOutcome): RestoreCount
   const count = (key: Buffer, state: SavedState) => {
     if (match?.matches(key) ?? true) countOutcome(counts, state === 'live' ? outcome : state);
   };
-  for (const reader = new ByteReader(parts); reader.left > 0;) {
-    const { isChunk, items } = readPart(reader);
+  for (const { isChunk, items } of decodeParts(parts)) {
     if (isChunk) {
       const chunk = readChunk(new ByteReader(items));
       if (chunk.isLast) count(chunk.key, classifyLastChunk(chunk, nowMs));

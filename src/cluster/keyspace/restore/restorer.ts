@@ -49,7 +49,7 @@ import {
   needsInlining,
 } from '../../../parts/datatypes/inlining.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
-import { readPart, type SlotPart } from '../slot-reads/slot-part.ts';
+import { decodeParts, type SlotPart } from '../slot-reads/slot-part.ts';
 import type { SavedKey } from './restore-batches.ts';
 import {
   classifyLastChunk,
@@ -171,8 +171,8 @@ export class Restorer {
     const end = endOf(keyspace, parts);
     let from: CopyPosition | undefined = startOf(parts);
     while (from !== undefined && !isReached(end, from)) {
-      const portion = await this.#copies.readPortion({ keyspace, slots, from });
-      const present = decodeParts(portion.parts).flatMap((part) => decodeKeys(keyspace, part));
+      const portion = await this.#copies.readParts({ keyspace, slots, from });
+      const present = portion.parts.flatMap((part) => decodeKeys(keyspace, part));
       const within = present.filter(({ at }) => !isBeyond(end, at));
       const pairs: KeyPair[] = [];
       for (const { at, object } of within) {
@@ -337,13 +337,6 @@ function groupIntoRanges(parts: readonly SlotPart[]): SlotPart[][] {
     else ranges.push([part]);
   }
   return ranges;
-}
-
-export function decodeParts(bytes: Buffer): SlotPart[] {
-  const reader = new ByteReader(bytes);
-  const parts: SlotPart[] = [];
-  while (reader.left > 0) parts.push(readPart(reader));
-  return parts;
 }
 
 interface FoundKey {

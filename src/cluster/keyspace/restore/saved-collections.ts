@@ -37,7 +37,7 @@ import {
   packItems,
   type SlotItem,
 } from '../slot-reads/slot-items.ts';
-import { NO_DIGEST, type SlotPart } from '../slot-reads/slot-part.ts';
+import { NO_DIGEST, type SlotPart, toChunkPart } from '../slot-reads/slot-part.ts';
 import { hasPagedSibling, withWholeStrings } from '../slot-reads/whole-strings.ts';
 import { hasPagedHead } from './restore-counts.ts';
 
@@ -82,16 +82,7 @@ export async function* prepareForRestore(saved: SavedSlot): AsyncGenerator<SlotP
   for await (const chunk of readChunks(saved)) {
     const w = new ByteWriter();
     writeChunk(w, chunk);
-    const items = w.view();
-    yield {
-      slot,
-      after: undefined,
-      isLast: false,
-      keys: 0,
-      digest: NO_DIGEST,
-      items,
-      isChunk: true,
-    };
+    yield toChunkPart(slot, w.view());
   }
 }
 

@@ -2,17 +2,14 @@
 // It decodes no plain string.
 
 import { ByteReader } from '../../../base/bytes.ts';
-import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import { type ChunkValue, readChunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
+import { ANY_KEYSPACE } from '../slot-reads/slot-items.ts';
 import type { SlotPart } from '../slot-reads/slot-part.ts';
-
-/** The keyspace is not part of an item. */
-const ANY_KEYSPACE = 0 as KeyspaceNumber;
 
 export interface SavedValue {
   readonly key: Buffer;

@@ -2,11 +2,11 @@
 // from a snapshot (snapshot/snapshot-chunks.ts) or else from the leader (maintenance/chunks.ts).
 
 import { printable } from '../../../base/byte-text.ts';
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Random } from '../../../base/host/host.ts';
-import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import {
@@ -18,7 +18,7 @@ import {
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import { PAGE_MISSING } from '../../../log/leader/write-set/write-set-pages.ts';
 import { NO_PAGES } from '../../../parts/datatypes/envelope.ts';
-import { readPart, writePart } from './slot-part.ts';
+import { readPart } from './slot-part.ts';
 
 export interface ChunkPortion {
   /** A part with one chunk. It is empty if the collection must be begun again. */
@@ -111,19 +111,4 @@ export function withToken(cursor: ChunkCursor, random: Random): ChunkCursor {
   if (cursor.unread.length > 0) return cursor;
   const bits = random.u32() * 2 ** 18 + (random.u32() >>> 14);
   return { ...cursor, token: (bits % (TOKEN_COUNT - 1)) + 1 };
-}
-
-/** Wraps an encoded chunk in a part. */
-export function encodeChunkPart(slot: Slot, chunk: Buffer): Buffer {
-  const w = new ByteWriter(chunk.length + 32);
-  writePart(w, {
-    slot,
-    after: undefined,
-    isLast: false,
-    keys: 0,
-    digest: { high: 0, low: 0 },
-    items: chunk,
-    isChunk: true,
-  });
-  return w.view();
 }

@@ -14,28 +14,11 @@ import {
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
 import { idOf } from '../../../log/leader/pages/anchor.ts';
 import { NO_PAGES } from '../../../parts/datatypes/envelope.ts';
-import { readPart } from './slot-part.ts';
-
-export interface SavedCopy {
-  readonly key: Buffer;
-  /** The encoded object: its values, and which node wrote them when. */
-  readonly object: Buffer;
-}
-
-/** The copies in a sequence of encoded parts, as views of `parts`. Throws BAD_BYTES. */
-export function* readCopies(keyspace: KeyspaceNumber, parts: Buffer): Generator<SavedCopy> {
-  const reader = new ByteReader(parts);
-  while (reader.left > 0) {
-    const part = readPart(reader);
-    if (part.isChunk) continue;
-    for (const items = new ItemReader(keyspace, part.items); items.next();) {
-      if (!isPageSpan(items.key)) yield { key: items.key.view(), object: items.value.view() };
-    }
-  }
-}
+import type { SlotItem } from './slot-items.ts';
+import { decodeParts } from './slot-part.ts';
 
 /** The number of siblings that are neither deleted nor expired. Throws BAD_BYTES. */
-export function countValues({ object }: SavedCopy, wallMs: number): number {
+export function countValues({ object }: SlotItem, wallMs: number): number {
   return liveSiblings(decodeObject(object), wallMs).length;
 }
 
@@ -51,8 +34,7 @@ export function* readContents(
   parts: Buffer,
   nowMs: number,
 ): Generator<Chunk | InlineKey, void> {
-  for (const r = new ByteReader(parts); r.left > 0;) {
-    const { isChunk, items } = readPart(r);
+  for (const { isChunk, items } of decodeParts(parts)) {
     if (isChunk) {
       yield readChunk(new ByteReader(items));
       continue;

@@ -9,7 +9,6 @@
 // reported, because a copy only gains writes and never loses an acknowledged write. A slot is
 // dropped only after it has migrated away, and in that case the topology has changed.
 
-import { ByteWriter } from '../../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import { fanOut } from '../../../base/fan-out.ts';
@@ -22,12 +21,12 @@ import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts'
 import { DIGEST_BYTES } from '../../../dynamo/protocol/hash-tree.ts';
 import { DigestSum } from '../../../dynamo/protocol/key-digest.ts';
 import { mergeCopies } from '../../../dynamo/protocol/keyspace.ts';
-import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
+import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { CopiesReply, CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
-import { KeySpan } from '../../../parts/storage/engine.ts';
 import { type CopySource, noResponseError } from './copy-source.ts';
-import { encodedBytesMax, type SlotPart, writePart } from './slot-part.ts';
+import { encodeItems } from './slot-items.ts';
+import { encodedBytesMax, encodeParts, type SlotPart } from './slot-part.ts';
 import type { SlotSurvey, SlotVerdict } from './slot-survey.ts';
 
 export interface CopiesPortion {
@@ -126,9 +125,7 @@ export class QuorumCopies {
   /** Reads one portion of slots. Rejects with NO_ANSWER, or with the error of a replica. */
   async readPortion(request: CopiesRequest): Promise<CopiesPortion> {
     const { parts, next } = await this.readParts(request);
-    const w = new ByteWriter(parts.reduce((sum, part) => sum + encodedBytesMax(part), 0));
-    for (const part of parts) writePart(w, part);
-    return { parts: w.view(), next };
+    return { parts: encodeParts(parts), next };
   }
 
   /** Like readPortion(), without encoding the parts. */
@@ -246,21 +243,12 @@ export class QuorumCopies {
       }
     }
     const inOrder = [...found.values()].sort((a, b) => Buffer.compare(a.at.key, b.at.key));
-    const objects = await fanOut(inOrder, MERGE_CONCURRENCY, async ({ at, copies }) => {
-      if (areSame(copies, members.length)) return copies[0];
+    const items = await fanOut(inOrder, MERGE_CONCURRENCY, async ({ at, copies }) => {
+      if (areSame(copies, members.length)) return { ...at, object: copies[0] as Buffer };
       const object = await this.#merged(at, members);
-      return object.siblings.length === 0 ? undefined : encodeObject(object);
+      return object.siblings.length === 0 ? [] : { ...at, object: encodeObject(object) };
     });
-    const items = new BatchItems();
-    const span = new KeySpan();
-    for (const [i, { at }] of inOrder.entries()) {
-      const object = objects[i];
-      if (object === undefined) continue;
-      const from = items.begin(span.of(at), object.length);
-      object.copy(items.buffer, from);
-      items.end(from, from + object.length);
-    }
-    return { items: items.view(), next: end && { slot, after: end } };
+    return { items: encodeItems(items.flat()), next: end && { slot, after: end } };
   }
 
   /**

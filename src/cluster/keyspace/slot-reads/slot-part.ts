@@ -19,7 +19,7 @@
 //   delta     Like whole, but a key without an item is unchanged, and an erased key has an empty
 //             object. The last part has the digest and the number of keys of the whole slot.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Digest } from '../../../parts/storage/engine-key.ts';
 
@@ -69,6 +69,32 @@ export function writePart(w: ByteWriter, part: SlotPart): void {
 /** Returns a length that the encoding of the part does not exceed. */
 export function encodedBytesMax({ after, items }: SlotPart): number {
   return HEAD_BYTES_MAX + (after?.length ?? 0) + items.length;
+}
+
+/** Returns the part that carries an encoded chunk. */
+export function toChunkPart(slot: Slot, items: Buffer): SlotPart {
+  return {
+    slot,
+    after: undefined,
+    isLast: false,
+    keys: 0,
+    digest: NO_DIGEST,
+    items,
+    isChunk: true,
+  };
+}
+
+export function encodeParts(parts: readonly SlotPart[]): Buffer {
+  const w = new ByteWriter(parts.reduce((sum, part) => sum + encodedBytesMax(part), 0));
+  for (const part of parts) writePart(w, part);
+  return w.view();
+}
+
+/** Decodes a sequence of parts; see readPart(). */
+export function decodeParts(bytes: Buffer): SlotPart[] {
+  const parts: SlotPart[] = [];
+  for (const r = new ByteReader(bytes); r.left > 0;) parts.push(readPart(r));
+  return parts;
 }
 
 /** Decodes a part whose buffers are views of the input. Throws BAD_BYTES. */

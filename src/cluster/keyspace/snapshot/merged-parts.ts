@@ -1,16 +1,15 @@
 // Applies the merge function of a keyspace to the objects in a portion of a snapshot. An export has
 // the values that clients read, and only the nodes can run a merge module.
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { decodeObject, encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { liveSiblings } from '../../../dynamo/causality/siblings.ts';
 import type { Merger } from '../../../dynamo/merge/merger.ts';
 import { mergedValues } from '../../../dynamo/objects/merged-values.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
-import { readPart, writePart } from '../slot-reads/slot-part.ts';
+import { decodeItems, encodeItems, type SlotItem } from '../slot-reads/slot-items.ts';
+import { decodeParts, encodeParts, type SlotPart } from '../slot-reads/slot-part.ts';
 
 export interface MergeSetting {
   readonly keyspace: Keyspace;
@@ -21,20 +20,19 @@ export interface MergeSetting {
 /** Returns the parts with one value for each key. Siblings that cannot be merged stay. */
 export async function withMergedValues(parts: Buffer, setting: MergeSetting): Promise<Buffer> {
   const keyspace = setting.keyspace.number;
-  const w = new ByteWriter(parts.length);
-  for (const r = new ByteReader(parts); r.left > 0;) {
-    const part = readPart(r);
-    const items = BatchItems.take();
-    for (const item = new ItemReader(keyspace, part.items); item.next();) {
-      const at = { keyspace, slot: part.slot, key: item.key.view() };
-      const object = await mergeObject(at, item.value.view(), setting);
-      const from = items.begin(item.key, object.length);
-      items.end(from, from + object.copy(items.buffer, from));
+  const merged: SlotPart[] = [];
+  for (const part of decodeParts(parts)) {
+    const items: SlotItem[] = [];
+    for (const { key, object, slot } of decodeItems(part.items)) {
+      items.push({
+        slot,
+        key,
+        object: await mergeObject({ keyspace, slot, key }, object, setting),
+      });
     }
-    writePart(w, { ...part, items: items.view() });
-    items.release();
+    merged.push({ ...part, items: encodeItems(items) });
   }
-  return w.view();
+  return encodeParts(merged);
 }
 
 async function mergeObject(at: KeyAt, encoded: Buffer, setting: MergeSetting): Promise<Buffer> {

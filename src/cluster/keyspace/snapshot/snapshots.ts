@@ -19,13 +19,14 @@ import type {
   SnapshotId,
 } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
-import { type ChunkPortion, encodeChunkPart, withToken } from '../slot-reads/collection-parts.ts';
+import { type ChunkPortion, withToken } from '../slot-reads/collection-parts.ts';
 import {
   type Copies,
   type CopiesPortion,
   type CopiesRequest,
   QuorumCopies,
 } from '../slot-reads/quorum-copies.ts';
+import { encodeParts, toChunkPart } from '../slot-reads/slot-part.ts';
 import type { BackupPortion, BackupPortionRequest, KeyspaceOutline } from './backup-messages.ts';
 import { outlineKeyspace, readBackupPortion } from './backup-portions.ts';
 import { type LocalSnapshot, lostSnapshotError } from './local-snapshot.ts';
@@ -139,7 +140,7 @@ export class Snapshots {
     const w = new ByteWriter();
     writeChunk(w, chunk);
     return {
-      parts: encodeChunkPart(slotOf(chunk.key), w.view()),
+      parts: encodeParts([toChunkPart(slotOf(chunk.key), w.view())]),
       next: next && encodeCursor(next),
     };
   }

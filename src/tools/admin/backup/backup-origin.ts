@@ -11,7 +11,8 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { haveSameOrigin } from '../../../base/ids.ts';
-import { readCopies } from '../../../cluster/keyspace/slot-reads/part-contents.ts';
+import { decodeParts } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
+import { decodeItems, isPage } from '../../../cluster/node/backup-format.ts';
 import type { Manifest } from './backup-directory.ts';
 import type { BackupStore } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
@@ -70,8 +71,8 @@ export async function isOwnBackup(
       for (const part of await sampleSlots(saved, keyspace, cluster)) {
         const bytes = await store.read(part.file, part.offset, part.length);
         const parts = await new SlotReader(cluster, keyspace).readFirstPortion(part.slot);
-        const current = new Set(namesOfCopies(keyspace, parts));
-        if (namesOfCopies(keyspace, bytes).some((name) => current.has(name))) return true;
+        const current = new Set(namesOfCopies(parts));
+        if (namesOfCopies(bytes).some((name) => current.has(name))) return true;
       }
     }
   } catch (error) {
@@ -99,8 +100,9 @@ async function sampleSlots(
   return filled.sort((a, b) => hasChanged(a) - hasChanged(b)).slice(0, SLOTS_SAMPLED);
 }
 
-function namesOfCopies({ number }: ClusterKeyspace, parts: Buffer): string[] {
-  return Array.from(readCopies(number, parts), ({ key, object }) => {
-    return `${key.toString('base64')} ${object.toString('base64')}`;
-  });
+function namesOfCopies(parts: Buffer): string[] {
+  return decodeParts(parts)
+    .flatMap(({ isChunk, items }) => (isChunk ? [] : decodeItems(items)))
+    .filter((item) => !isPage(item))
+    .map(({ key, object }) => `${key.toString('base64')} ${object.toString('base64')}`);
 }

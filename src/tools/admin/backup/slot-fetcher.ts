@@ -2,10 +2,9 @@
 // digest has the same contents, so the files of earlier backups and of interrupted attempts serve
 // for it.
 
-import { ByteReader } from '../../../base/bytes.ts';
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
-import { readPart, type SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
+import { decodeParts, type SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
 import {
   type BackupCursor,
   type BackupPortion,
@@ -95,8 +94,7 @@ export class SlotFetcher {
       { partial: true },
     );
     for await (const parts of reader.read(slots)) {
-      for (const r = new ByteReader(parts); r.left > 0;)
-        await this.#add(number, 'chunked', readPart(r));
+      for (const part of decodeParts(parts)) await this.#add(number, 'chunked', part);
     }
   }
 
