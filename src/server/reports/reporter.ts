@@ -3,7 +3,7 @@
 
 import { printable } from '../../base/byte-text.ts';
 import { nameOfIndex } from '../../cluster/topology/index-records.ts';
-import { runTopic, TopicCall } from '../../dynamo/protocol/calls/topic-call.ts';
+import { type ResultOf, runTopic, TopicCall } from '../../dynamo/protocol/calls/topic-call.ts';
 import type { Session } from '../../redis/sessions/session.ts';
 import type { Absence, BackupRecord } from '../api/reports.ts';
 import { History, type Range } from './history.ts';
@@ -82,7 +82,6 @@ function defineTopics(view: ProcessView, history: History, keys: KeyCounter) {
 }
 
 type Topics = ReturnType<typeof defineTopics>;
-type ReportOf<Topic extends keyof Topics> = NonNullable<ReturnType<Topics[Topic]>>;
 
 export class Reporter {
   readonly history: History;
@@ -101,17 +100,17 @@ export class Reporter {
   async gather<Topic extends keyof Topics>(
     topic: Topic,
     ...argument: Parameters<Topics[Topic]>
-  ): Promise<Gathered<ReportOf<Topic>>> {
+  ): Promise<Gathered<ResultOf<Topics, Topic>>> {
     const { name, store } = this.#view;
     const call = { topic, argument: argument[0] };
     const request = REPORT_CALL.encodeTopic(call);
     const pending = store.servers.requestFromEach(store.servers.peers, request);
     const own = { peer: { name, isAlive: true }, response: runTopic(this.#topics, call) };
-    const reports: Gathered<ReportOf<Topic>>['reports'][number][] = [];
+    const reports: Gathered<ResultOf<Topics, Topic>>['reports'][number][] = [];
     const missing: Gathered<unknown>['missing'][number][] = [];
     for (const { peer, response } of [own, ...(await pending)]) {
       if (response !== undefined)
-        reports.push({ name: peer.name, report: response as ReportOf<Topic> });
+        reports.push({ name: peer.name, report: response as ResultOf<Topics, Topic> });
       else missing.push({ name: peer.name, why: peer.isAlive ? 'no-response' : 'down' });
     }
     return { reports, missing };

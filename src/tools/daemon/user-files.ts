@@ -14,6 +14,7 @@ import { badOption, hasCode } from '../../base/errors.ts';
 import type { Log } from '../../base/host/host.ts';
 import { type InputFile, isInputStream } from '../../base/host/input-files.ts';
 import { isSameMachine, machineOf } from '../../base/process-names.ts';
+import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Peer, ServerLink } from '../../cluster/node/server-link.ts';
 import { TopicCall } from '../../dynamo/protocol/calls/topic-call.ts';
 import type { User, UserRecord } from '../../parts/access/user.ts';
@@ -56,7 +57,7 @@ interface Topics {
 export class UserFiles implements UserSettingsSource {
   readonly #config: NodeConfig;
   readonly #parts: UserFilesParts;
-  #adoptions: Promise<unknown> = Promise.resolve();
+  readonly #adoptions = new SerialQueue();
 
   constructor(config: NodeConfig, parts: UserFilesParts) {
     this.#config = config;
@@ -112,9 +113,7 @@ export class UserFiles implements UserSettingsSource {
   #adoptKeptFiles(known: readonly UserRecord[]): Promise<void> {
     const { adopt, passwords } = this.#parts;
     const run = async () => adopt(await readConfiguredUsers(this.#config.users, passwords, known));
-    const adoption = this.#adoptions.then(run, run);
-    this.#adoptions = adoption;
-    return adoption;
+    return this.#adoptions.run(run);
   }
 
   async #loadOnOtherMachines(records: readonly UserRecord[]): Promise<void> {

@@ -10,6 +10,7 @@
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { SerialQueue } from '../../../base/serial-queue.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import { readVector, writeVector } from '../../../dynamo/causality/vector-format.ts';
 import {
@@ -39,7 +40,7 @@ export class RestoreRecords {
   /** The flush watermarks of the unfinished restores that were read or written since the start. */
   readonly #unfinished = new Map<KeyspaceNumber, VersionVector>();
   /** Operations take turns, because a write reads the record that it replaces. */
-  #lastOperation: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   constructor(context: ReplicationContext) {
     this.#context = context;
@@ -54,7 +55,7 @@ export class RestoreRecords {
 
   /** Rejects with the errors of Engine.get. */
   read(keyspaces: readonly KeyspaceNumber[]): Promise<RestoreRecord[]> {
-    return this.#takeTurn(async () => {
+    return this.#queue.run(async () => {
       const records = await Promise.all(keyspaces.map((keyspace) => this.#readOne(keyspace)));
       return records.filter((record) => record !== undefined);
     });
@@ -62,15 +63,9 @@ export class RestoreRecords {
 
   /** Keeps the later records. Resolves when the others are durable. */
   write(records: readonly RestoreRecord[]): Promise<void> {
-    return this.#takeTurn(async () => {
+    return this.#queue.run(async () => {
       await Promise.all(records.map((record) => this.#writeOne(record)));
     });
-  }
-
-  #takeTurn<Result>(operation: () => Promise<Result>): Promise<Result> {
-    const running = this.#lastOperation.then(operation);
-    this.#lastOperation = Promise.allSettled([running]);
-    return running;
   }
 
   async #readOne(keyspace: KeyspaceNumber): Promise<RestoreRecord | undefined> {

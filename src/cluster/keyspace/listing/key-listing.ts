@@ -40,8 +40,8 @@ import type {
 } from '../../../dynamo/protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
-import { isBefore, startOfSlot } from './key-positions.ts';
-import { commonEnd, type KeyVersions, versionsByKey } from './listing-merge.ts';
+import { commonEnd, isBefore, startOfSlot } from './key-positions.ts';
+import { type KeyVersions, versionsByKey } from './listing-merge.ts';
 import { SKIPPED_ENTRIES_MAX, scanReplica } from './replica-scan.ts';
 
 /** Returns whether a read finds the key, or the failure of that read. */

@@ -21,6 +21,17 @@ export function isBefore(a: KeyPosition, b: KeyPosition): boolean {
   return b.after !== undefined && (a.after === undefined || a.after.compare(b.after) < 0);
 }
 
+/** The position up to which all listings are complete; undefined if all are complete to the end. */
+export function commonEnd<Position extends KeyPosition>(
+  listings: readonly { readonly next: Position | undefined }[],
+): Position | undefined {
+  let first: Position | undefined;
+  for (const { next } of listings) {
+    if (next !== undefined && (first === undefined || isBefore(next, first))) first = next;
+  }
+  return first;
+}
+
 /** The positions between which a page lies. `next` is undefined if the page is the last. */
 export interface PageBounds {
   readonly from: KeyPosition;
@@ -31,7 +42,7 @@ export function isOnPage({ from, next }: PageBounds, slot: Slot, key: Buffer): b
   return !hasPassed(from, slot, key) && (next === undefined || hasPassed(next, slot, key));
 }
 
-function hasPassed(position: KeyPosition, slot: Slot, key: Buffer): boolean {
+export function hasPassed(position: KeyPosition, slot: Slot, key: Buffer): boolean {
   if (slot !== position.slot) return slot < position.slot;
   return position.after !== undefined && key.compare(position.after) <= 0;
 }

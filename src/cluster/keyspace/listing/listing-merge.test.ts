@@ -2,8 +2,8 @@ import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Slot } from '../../../base/ids.ts';
 import type { ScannedKeys } from '../../../dynamo/protocol/messages/listing-messages.ts';
-import { startOfSlot } from './key-positions.ts';
-import { commonEnd, versionsByKey } from './listing-merge.ts';
+import { commonEnd, startOfSlot } from './key-positions.ts';
+import { versionsByKey } from './listing-merge.ts';
 
 const version = { context: [], siblings: [] };
 const from = startOfSlot(0);

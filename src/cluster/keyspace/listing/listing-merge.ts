@@ -3,8 +3,7 @@
 
 import type { ObjectVersion } from '../../../dynamo/causality/siblings.ts';
 import type { ScannedKeys } from '../../../dynamo/protocol/messages/listing-messages.ts';
-import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
-import { isBefore, isOnPage, type PageBounds } from './key-positions.ts';
+import { isOnPage, type PageBounds } from './key-positions.ts';
 
 export interface KeyVersions {
   readonly key: Buffer;
@@ -33,13 +32,4 @@ export function versionsByKey(listings: readonly ScannedKeys[], page: PageBounds
     }
   }
   return [...found.values()];
-}
-
-/** The position up to which all listings are complete; undefined if all are complete to the end. */
-export function commonEnd(listings: readonly ScannedKeys[]): KeyPosition | undefined {
-  let first: KeyPosition | undefined;
-  for (const { next } of listings) {
-    if (next !== undefined && (first === undefined || isBefore(next, first))) first = next;
-  }
-  return first;
 }

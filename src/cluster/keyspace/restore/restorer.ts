@@ -48,6 +48,7 @@ import {
   inlineCollection,
   needsInlining,
 } from '../../../parts/datatypes/inlining.ts';
+import { compareKeys } from '../slot-reads/merged-changes.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { decodeParts, type SlotPart } from '../slot-reads/slot-part.ts';
 import type { SavedKey } from './restore-batches.ts';
@@ -379,10 +380,6 @@ function isSame(a: Sibling, b: Sibling): boolean {
   return (
     a.expiresAt === b.expiresAt && a.isCollection === b.isCollection && a.value.equals(b.value)
   );
-}
-
-function compareKeys(a: KeyAt, b: KeyAt): number {
-  return a.slot - b.slot || Buffer.compare(a.key, b.key);
 }
 
 function asAbsent({ at, object }: FoundKey): KeyPair {

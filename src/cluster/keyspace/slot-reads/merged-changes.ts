@@ -4,6 +4,7 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
+import { commonEnd, hasPassed } from '../listing/key-positions.ts';
 
 interface ListedKey {
   readonly slot: Slot;
@@ -29,7 +30,7 @@ export interface MergedChanges<Item> {
 export function mergeChanges<Item extends ListedKey>(
   listings: readonly MemberChanges<Item>[],
 ): MergedChanges<Item> {
-  const [next] = listings.flatMap((listing) => listing.next ?? []).sort(comparePositions);
+  const next = commonEnd(listings);
   const keys: KeyReports<Item>[] = [];
   for (const item of listings.flatMap(({ items }) => items).sort(compareKeys)) {
     if (!isCovered(item, next)) break;
@@ -42,15 +43,9 @@ export function mergeChanges<Item extends ListedKey>(
 
 /** Whether a listing that continues at `next` has already passed the key. */
 export function isCovered({ slot, key }: ListedKey, next: CopyPosition | undefined): boolean {
-  return next === undefined || comparePositions({ slot, after: key }, next) <= 0;
+  return next === undefined || hasPassed(next, slot, key);
 }
 
-function compareKeys(a: ListedKey, b: ListedKey): number {
+export function compareKeys(a: ListedKey, b: ListedKey): number {
   return a.slot - b.slot || Buffer.compare(a.key, b.key);
-}
-
-function comparePositions(a: CopyPosition, b: CopyPosition): number {
-  if (a.slot !== b.slot) return a.slot - b.slot;
-  if (a.after !== undefined && b.after !== undefined) return Buffer.compare(a.after, b.after);
-  return Number(a.after !== undefined) - Number(b.after !== undefined);
 }
