@@ -1,6 +1,9 @@
 // Writes the strings of a restore on the fast path. A batch goes to a primary of its keys, which
 // treats each item like a put with WriteRequest.before. The restorer writes the items that are
 // declined one by one.
+//
+// The batches serve the restores into a keyspace that has keys, where a table cannot replace a live
+// value. Key by key, these take two to three times the CPU time, and about six times the syncs.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
