@@ -162,3 +162,8 @@ export function sampleKeys({ args, command }: Call): readonly Buffer[] {
 export function isMessage({ traits }: CommandSpec): boolean {
   return traits.publishesTo !== undefined;
 }
+
+/** Whether a command with these words, which include its name, has the right number of them. */
+export function fitsArity({ arity }: CommandSpec, words: readonly Buffer[]): boolean {
+  return arity < 0 ? words.length >= -arity : words.length === arity;
+}

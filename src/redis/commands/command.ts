@@ -57,6 +57,16 @@ export interface Row<Context = Call> {
 
 export const NO_KEYS: KeySpec = { first: 0, last: 0, step: 0, access: [] };
 
+/** The fields of a command of which only the subcommands can be called. */
+export const CONTAINER = {
+  arity: -2,
+  flags: '',
+  keys: NO_KEYS,
+  traits: { ...KEYLESS, inTransaction: 'refused' },
+  categories: '@slow',
+  complexity: 'See each subcommand',
+} as const satisfies Partial<Row>;
+
 /** Converts the rows of a command group. A command with subcommands also gets HELP. */
 export function commandGroup<Context = Call>(
   group: string,

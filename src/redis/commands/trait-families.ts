@@ -112,6 +112,3 @@ export const STANDALONE: RowTraits = {
 
 /** Runs at once after MULTI, like DISCARD. */
 export const NEVER_QUEUED: RowTraits = { ...KEYLESS_NO_SCRIPT, inTransaction: 'immediate' };
-
-/** Only its subcommands can be called, and they have their own traits. */
-export const CONTAINER: RowTraits = { ...KEYLESS, inTransaction: 'refused' };

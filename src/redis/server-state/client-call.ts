@@ -5,7 +5,7 @@
 import type { Store } from '../../cluster/node/store.ts';
 import type { Proposal } from '../../log/leader/proposals/proposal.ts';
 import type { Call } from '../commands/call.ts';
-import { type Command, commandGroup, type Row } from '../commands/command.ts';
+import { type Command, commandGroup, NO_KEYS, type Row } from '../commands/command.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import type { Session } from '../sessions/session.ts';
 import type { ResultHolder } from './result-memory.ts';
@@ -33,3 +33,10 @@ export type ServerRow = Row<ClientCall>;
 
 /** Converts the rows of a group of the server's commands. */
 export const serverCommands = commandGroup<ClientCall>;
+
+/** Returns a function that completes rows with shared fields. By default a row has no keys. */
+export function rowsWith<Field extends keyof ServerRow>(shared: Pick<ServerRow, Field>) {
+  return (row: Omit<ServerRow, Field | 'keys'> & Partial<ServerRow>) => {
+    return { keys: NO_KEYS, ...shared, ...row } as ServerRow;
+  };
+}

@@ -2,11 +2,11 @@
 // values and the paths.
 
 import { mayHaveFilter } from '../../../parts/datatypes/json/path-parser.ts';
-import { commandGroup, NO_KEYS } from '../command.ts';
+import { CONTAINER, commandGroup } from '../command.ts';
 import { MANY_ARGUMENTS_MAX } from '../command-size.ts';
 import type { KeySpec } from '../command-spec.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
-import { CONTAINER, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import type { RowTraits } from '../traits.ts';
 import { onDocuments } from './document-keys.ts';
 import {
@@ -247,15 +247,11 @@ export const JSON_COMMANDS = commandGroup('json', [
     run: onDocuments(getObjectLengths),
   },
   {
+    ...CONTAINER,
     name: 'json.debug',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
     categories: '@json @slow',
     summary: 'Inspects how a document is stored.',
     since: '1.0.0',
-    complexity: 'See each subcommand',
     helpCategory: '@json',
     subcommands: [
       {

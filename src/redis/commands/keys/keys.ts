@@ -21,41 +21,39 @@ const DELETION: RowTraits = {
   isMergeable: true,
 };
 
-const PER_KEY = 'O(N) for N keys';
-const SUM_ACROSS_SHARDS_TIPS = 'request_policy:multi_shard response_policy:agg_sum';
+const MANY_KEYS = {
+  arity: -2,
+  tips: 'request_policy:multi_shard response_policy:agg_sum',
+  syntax: 'key [key ...]',
+  complexity: 'O(N) for N keys',
+};
 
 export const KEY_COMMANDS = commandGroup('generic', [
   {
+    ...MANY_KEYS,
     name: 'del',
-    arity: -2,
     flags: 'write',
     keys: allKeys('RM delete'),
     traits: DELETION,
     categories: '@keyspace @write @slow',
-    tips: SUM_ACROSS_SHARDS_TIPS,
-    syntax: 'key [key ...]',
     summary: 'Deletes keys and returns how many existed.',
     since: '1.0.0',
-    complexity: PER_KEY,
     run: deleteKeys,
   },
   {
+    ...MANY_KEYS,
     name: 'unlink',
-    arity: -2,
     flags: 'write fast',
     keys: allKeys('RM delete'),
     traits: DELETION,
     categories: '@keyspace @write @fast',
-    tips: SUM_ACROSS_SHARDS_TIPS,
-    syntax: 'key [key ...]',
     summary: 'The same as DEL.',
     since: '4.0.0',
-    complexity: PER_KEY,
     run: deleteKeys,
   },
   {
+    ...MANY_KEYS,
     name: 'exists',
-    arity: -2,
     flags: 'readonly fast',
     keys: allKeys('RO'),
     traits: {
@@ -66,25 +64,19 @@ export const KEY_COMMANDS = commandGroup('generic', [
       fastPath: 'read',
     },
     categories: '@keyspace @read @fast',
-    tips: SUM_ACROSS_SHARDS_TIPS,
-    syntax: 'key [key ...]',
     summary: 'Counts the keys that exist; a repeated key counts each time.',
     since: '1.0.0',
-    complexity: PER_KEY,
     run: countExisting,
   },
   {
+    ...MANY_KEYS,
     name: 'touch',
-    arity: -2,
     flags: 'readonly fast',
     keys: allKeys('RO'),
     traits: { ...TIME_SLICED, touchesKeys: 'always', instantRead: 'count' },
     categories: '@keyspace @read @fast',
-    tips: SUM_ACROSS_SHARDS_TIPS,
-    syntax: 'key [key ...]',
     summary: 'Counts the keys that exist, and marks them as used for eviction.',
     since: '3.2.1',
-    complexity: PER_KEY,
     run: countExisting,
   },
   {

@@ -9,11 +9,11 @@ import { decodeEnvelope, sizeOfValue } from '../../../parts/datatypes/envelope.t
 import { decodeHead } from '../../../parts/datatypes/head.ts';
 import { KeyAccess, WITHOUT_BYTES } from '../access/key-access.ts';
 import { type Call, declineUnlessMayWait } from '../call.ts';
-import { commandGroup, NO_KEYS, type Row } from '../command.ts';
+import { CONTAINER, commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { readFailedReply, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { CONTAINER, KEY_INSPECTION } from '../trait-families.ts';
+import { KEY_INSPECTION } from '../trait-families.ts';
 
 /** Redis embeds strings up to this size in their object. */
 const EMBEDDED_BYTES_MAX = 44;
@@ -81,15 +81,10 @@ export function encodingOf({ excerpt, value, isCollection }: LiveValue): string 
 
 export const OBJECT_COMMANDS = commandGroup('generic', [
   {
+    ...CONTAINER,
     name: 'object',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Inspects how a value is stored.',
     since: '2.2.3',
-    complexity: 'See each subcommand',
     helpCategory: '@keyspace',
     subcommands: [
       objectRow(

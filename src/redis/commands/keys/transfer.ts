@@ -31,8 +31,15 @@ const COPY_WORDS_MAX = 4;
 
 const SAME_KEY_ERROR = error('ERR source and destination objects are the same');
 const MOVE_REFUSED = error('ERR MOVE is not allowed in cluster mode');
-const RESTORE_SYNTAX =
-  'key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]';
+const RESTORE = {
+  arity: -4,
+  keys: oneKey('OW update'),
+  traits: { ...SELF_ROUTING, dependsOn: 'all-encodings' },
+  categories: '@keyspace @write @slow @dangerous',
+  syntax: 'key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]',
+  complexity: 'O(N) for a value of N bytes',
+  run: restore,
+} as const;
 
 export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
   {
@@ -111,30 +118,18 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     run: dump,
   },
   {
+    ...RESTORE,
     name: 'restore',
-    arity: -4,
     flags: 'write denyoom',
-    keys: oneKey('OW update'),
-    traits: { ...SELF_ROUTING, dependsOn: 'all-encodings' },
-    categories: '@keyspace @write @slow @dangerous',
-    syntax: RESTORE_SYNTAX,
     summary: 'Sets a key from the output of DUMP, produced by Kvorum or Redis.',
     since: '2.6.0',
-    complexity: 'O(N) for a value of N bytes',
-    run: restore,
   },
   {
+    ...RESTORE,
     name: 'restore-asking',
-    arity: -4,
     flags: 'write denyoom asking',
-    keys: oneKey('OW update'),
-    traits: { ...SELF_ROUTING, dependsOn: 'all-encodings' },
-    categories: '@keyspace @write @slow @dangerous',
-    syntax: RESTORE_SYNTAX,
     summary: 'The variant of RESTORE that a Redis Cluster node sends for MIGRATE.',
     since: '3.0.0',
-    complexity: 'O(N) for a value of N bytes',
-    run: restore,
   },
 ]);
 

@@ -24,7 +24,7 @@ import {
   UNDECIDED_CAUSE,
   type WriteOutcome,
 } from '../../../dynamo/protocol/request.ts';
-import { commonError, error, isError, type Reply } from './reply.ts';
+import { commonError, error, errorWithBytes, isError, type Reply } from './reply.ts';
 import {
   type FailedWrite,
   type FailureCause,
@@ -221,4 +221,11 @@ export function describeFailedWrite(outcome: FailedWrite): FailureCause {
 
 export function isFailedWrite(outcome: WriteOutcome): outcome is FailedWrite {
   return outcome.kind === 'not-applied' || outcome.kind === 'indeterminate';
+}
+
+/** The reply to a subcommand that does not exist, or that has too many arguments. */
+export function wrongSubcommandReply(args: readonly Buffer[]): Reply {
+  const [command = '', subcommand] = args.slice(0, 2).map((word) => word.toString('latin1'));
+  const what = `unknown subcommand or wrong number of arguments for '${subcommand}'`;
+  return errorWithBytes(`ERR ${what}. Try ${command.toUpperCase()} HELP.`);
 }

@@ -14,7 +14,7 @@ import {
   type Transaction,
   withCommand,
 } from '../call.ts';
-import { isMessage, keysOf } from '../command-keys.ts';
+import { fitsArity, isMessage, keysOf } from '../command-keys.ts';
 import { checkCommandSize, checkKeyAndValueSizes } from '../command-size.ts';
 import type { CommandSpec } from '../command-spec.ts';
 import { missingHint } from '../missing-commands.ts';
@@ -165,9 +165,7 @@ export class ScriptCommands {
 
   #findRejection(call: Call, rules: Rules): Reply | undefined {
     const { args: words, command } = call;
-    const { arity, run } = command;
-    const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
-    if (isWrongCount || run === undefined) return WRONG_COUNT;
+    if (!fitsArity(command, words) || command.run === undefined) return WRONG_COUNT;
     const inScript = resolveTrait(command.traits.inScript, words);
     if (inScript === 'forbidden') return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);

@@ -12,10 +12,10 @@ import type { Stream } from '../../../parts/datatypes/streams/streams.ts';
 import { type CollectionKeys, onLeader, type SteppedHandler } from '../access/collection-keys.ts';
 import { fail, optionOf, parseBigInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
-import { commandGroup, NO_KEYS, type Row } from '../command.ts';
+import { CONTAINER, commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
-import { CONTAINER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import {
   failNoGroup,
   failSubcommand,
@@ -207,14 +207,11 @@ const SUBCOMMANDS: readonly Row[] = [
 
 export const GROUP_COMMANDS = commandGroup('stream', [
   {
+    ...CONTAINER,
     name: 'xgroup',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Manages the consumer groups of a stream.',
     since: '5.0.0',
+    complexity: 'O(1)',
     helpCategory: '@stream',
     subcommands: SUBCOMMANDS,
   },

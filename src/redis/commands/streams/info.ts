@@ -16,11 +16,11 @@ import type { IdRange, Stream } from '../../../parts/datatypes/streams/streams.t
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, optionOf, parseInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
-import { commandGroup, NO_KEYS, type Row } from '../command.ts';
+import { CONTAINER, commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
-import { CONTAINER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { collectPending } from './pending-entries.ts';
 import {
   entriesOf,
@@ -163,14 +163,11 @@ function subcommand(
 
 export const STREAM_INFO = commandGroup('stream', [
   {
+    ...CONTAINER,
     name: 'xinfo',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Describes a stream, its groups or their consumers.',
     since: '5.0.0',
+    complexity: 'O(1)',
     helpCategory: '@stream',
     subcommands: [
       subcommand(

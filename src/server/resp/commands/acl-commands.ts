@@ -17,10 +17,14 @@ import {
 import { CATEGORIES, hasSpace, RuleError } from '../../../parts/access/user-rules.ts';
 import type { AccessLogEntry } from '../../../redis/auth/access-log.ts';
 import { withCommand } from '../../../redis/commands/call.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER } from '../../../redis/commands/command.ts';
 import type { CommandIndex } from '../../../redis/commands/command-index.ts';
+import { fitsArity } from '../../../redis/commands/command-keys.ts';
 import { findDenial } from '../../../redis/commands/permissions.ts';
-import { NOT_AN_INTEGER } from '../../../redis/commands/replies/error-replies.ts';
+import {
+  NOT_AN_INTEGER,
+  wrongSubcommandReply,
+} from '../../../redis/commands/replies/error-replies.ts';
 import {
   error,
   errorWithBytes,
@@ -28,13 +32,10 @@ import {
   OK,
   type Reply,
 } from '../../../redis/commands/replies/reply.ts';
-import {
-  CONTAINER,
-  KEYLESS_NO_SCRIPT,
-  STANDALONE,
-} from '../../../redis/commands/trait-families.ts';
+import { KEYLESS_NO_SCRIPT, STANDALONE } from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
+  rowsWith,
   type ServerCommand,
   type ServerRow,
   serverCommands,
@@ -52,31 +53,22 @@ const NOTHING_TO_SAVE = error(
     'persists the change',
 );
 
-const open = (part: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => {
-  return { ...part, flags: OPEN_FLAGS, keys: NO_KEYS, categories: '@slow' };
-};
-const admin = (part: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => {
-  return {
-    ...part,
-    flags: `admin ${OPEN_FLAGS}`,
-    keys: NO_KEYS,
-    categories: '@admin @slow @dangerous',
-  };
-};
+const COMMON = { traits: KEYLESS_NO_SCRIPT, since: '6.0.0' };
+const open = rowsWith({ ...COMMON, flags: OPEN_FLAGS, categories: '@slow' });
+const admin = rowsWith({
+  ...COMMON,
+  flags: `admin ${OPEN_FLAGS}`,
+  categories: '@admin @slow @dangerous',
+});
 
 /** Returns the ACL commands. `index` must contain all commands by the time these run. */
 export function aclCommands(index: CommandIndex<ServerCommand>): ServerCommand[] {
   return serverCommands('server', [
     {
+      ...CONTAINER,
       name: 'acl',
-      arity: -2,
-      flags: '',
-      keys: NO_KEYS,
-      traits: CONTAINER,
-      categories: '@slow',
       summary: 'Manages users and their permissions.',
       since: '6.0.0',
-      complexity: 'See each subcommand',
       subcommands: [...userRows(), ...rightsRows(index), logRow(), ...fileRows()],
     },
   ]);
@@ -90,7 +82,6 @@ function userRows(): ServerRow[] {
       traits: { ...STANDALONE, isSecret: (_, at) => at > 1 },
       syntax: 'username [rule [rule ...]]',
       summary: 'Creates or modifies a user on all nodes.',
-      since: '6.0.0',
       async run({ args, server, session }) {
         const [name = '', ...words] = args.slice(2).map((word) => word.toString('latin1'));
         if (hasSpace(name)) return error("ERR Usernames can't contain spaces or null characters");
@@ -111,7 +102,6 @@ function userRows(): ServerRow[] {
       traits: { ...STANDALONE, isSecret: (_, at) => at > 1 },
       syntax: 'username [username ...]',
       summary: 'Deletes users on all nodes and returns their number.',
-      since: '6.0.0',
       async run({ args, server, session }) {
         const names = new Set(args.slice(2).map((word) => word.toString('latin1')));
         if (names.has(DEFAULT_USER)) return error("ERR The 'default' user cannot be removed");
@@ -129,7 +119,6 @@ function userRows(): ServerRow[] {
       traits: { ...KEYLESS_NO_SCRIPT, isSecret: (_, at) => at > 1 },
       syntax: 'username',
       summary: 'Describes a user.',
-      since: '6.0.0',
       run({ args, server }) {
         const user = server.access.findUser((args[2] as Buffer).toString('latin1'));
         return user === undefined ? null : userReply(user);
@@ -138,9 +127,7 @@ function userRows(): ServerRow[] {
     admin({
       name: 'list',
       arity: 2,
-      traits: KEYLESS_NO_SCRIPT,
       summary: 'Describes all users, one per line, as in an ACL file.',
-      since: '6.0.0',
       run({ server }) {
         return server.access.users.map((user) => toBytes(`user ${user.name} ${rulesOf(user)}`));
       },
@@ -148,9 +135,7 @@ function userRows(): ServerRow[] {
     admin({
       name: 'users',
       arity: 2,
-      traits: KEYLESS_NO_SCRIPT,
       summary: 'Lists the names of all users.',
-      since: '6.0.0',
       run({ server }) {
         return server.access.users.map(({ name }) => toBytes(name));
       },
@@ -158,9 +143,7 @@ function userRows(): ServerRow[] {
     open({
       name: 'whoami',
       arity: 2,
-      traits: KEYLESS_NO_SCRIPT,
       summary: 'Returns the user name of this connection.',
-      since: '6.0.0',
       run({ session }) {
         return toBytes(session.account.name);
       },
@@ -173,12 +156,10 @@ function rightsRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     open({
       name: 'cat',
       arity: -2,
-      traits: KEYLESS_NO_SCRIPT,
       syntax: '[category]',
       summary: 'Lists the command categories, or the commands in a category.',
-      since: '6.0.0',
       run({ args }) {
-        if (args.length > 3) return wrongCount(args);
+        if (args.length > 3) return wrongSubcommandReply(args);
         const requested = args[2]?.toString('latin1');
         if (requested === undefined) return CATEGORIES;
         const category = requested.toLowerCase();
@@ -192,12 +173,10 @@ function rightsRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     open({
       name: 'genpass',
       arity: -2,
-      traits: KEYLESS_NO_SCRIPT,
       syntax: '[bits]',
       summary: 'Returns a random password, which is not stored.',
-      since: '6.0.0',
       run({ args }) {
-        if (args.length > 3) return wrongCount(args);
+        if (args.length > 3) return wrongSubcommandReply(args);
         const bits = args.length === 2 ? GENPASS_BITS : integer64(args[2]);
         if (bits === undefined) return NOT_AN_INTEGER;
         if (bits <= 0n || bits > GENPASS_BITS_MAX) {
@@ -215,7 +194,6 @@ function rightsRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     admin({
       name: 'dryrun',
       arity: -4,
-      traits: KEYLESS_NO_SCRIPT,
       syntax: 'username command [arg [arg ...]]',
       summary: 'Checks whether a user may run a command, without running it.',
       since: '7.0.0',
@@ -234,8 +212,7 @@ function dryRun(index: CommandIndex<ServerCommand>, call: ClientCall): Reply {
   if (found.kind !== 'command')
     return errorWithBytes(`ERR Command '${words[0]?.toString('latin1')}' not found`);
   const { command } = found;
-  const { arity } = command;
-  if (arity < 0 ? words.length < -arity : words.length !== arity) {
+  if (!fitsArity(command, words)) {
     return error(`ERR wrong number of arguments for '${command.name}' command`);
   }
   if (command.flags.includes('no_auth')) return OK;
@@ -253,13 +230,11 @@ function logRow(): ServerRow {
   return admin({
     name: 'log',
     arity: -2,
-    traits: KEYLESS_NO_SCRIPT,
     syntax: '[count | RESET]',
     summary: 'Lists failed logins and denied commands on this machine, newest first.',
-    since: '6.0.0',
     run(call) {
       const { args, server } = call;
-      if (args.length > 3) return wrongCount(args);
+      if (args.length > 3) return wrongSubcommandReply(args);
       if (args[2]?.toString('latin1').toLowerCase() === 'reset') {
         return thenOrNow(server.machine.change(call, { topic: 'resetAccessLog' }), () => OK);
       }
@@ -296,7 +271,6 @@ function fileRows(): ServerRow[] {
       arity: 2,
       traits: STANDALONE,
       summary: 'Reloads the ACL file and the password file on the nodes that have the same users.',
-      since: '6.0.0',
       async run({ server: { access }, session }) {
         if (!access.hasFiles) return NO_FILE;
         // The attempt is logged, because a load that fails may have changed some processes.
@@ -307,9 +281,7 @@ function fileRows(): ServerRow[] {
     admin({
       name: 'save',
       arity: 2,
-      traits: KEYLESS_NO_SCRIPT,
       summary: 'Always fails, because the cluster persists its users automatically.',
-      since: '6.0.0',
       run: () => NOTHING_TO_SAVE,
     }),
   ];
@@ -335,11 +307,6 @@ function selectorFields(selector: Selector): (readonly [Reply, Reply])[] {
       ? []
       : [['databases', formatKeyspaceRules(selector)] as const]),
   ];
-}
-
-function wrongCount(args: readonly Buffer[]): Reply {
-  const what = `unknown subcommand or wrong number of arguments for '${args[1]}'`;
-  return error(`ERR ${what}. Try ACL HELP.`);
 }
 
 function toBytes(text: string): Buffer {

@@ -1,10 +1,14 @@
 // CLIENT: reads and changes the state of the caller's connection, and lists all connections.
 
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER } from '../../../redis/commands/command.ts';
 import { SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../../../redis/commands/replies/reply.ts';
-import { CLIENT_STATE, CONTAINER } from '../../../redis/commands/trait-families.ts';
-import { type ServerRow, serverCommands } from '../../../redis/server-state/client-call.ts';
+import { CLIENT_STATE } from '../../../redis/commands/trait-families.ts';
+import {
+  rowsWith,
+  type ServerRow,
+  serverCommands,
+} from '../../../redis/server-state/client-call.ts';
 import { clientLine } from '../../../redis/sessions/client-line.ts';
 import { checkClientName } from '../../../redis/sessions/session.ts';
 import { CLIENT_CONTROL } from './client-control-commands.ts';
@@ -16,24 +20,13 @@ import { isClusterHidden } from './standalone-mode.ts';
 const SILENCE: Reply = { kind: 'silence' };
 
 const FLAGS = 'noscript loading stale';
-const CATEGORIES = '@slow @connection';
-const ADMIN_FLAGS = `admin ${FLAGS}`;
-const ADMIN_CATEGORIES = '@admin @slow @dangerous @connection';
 const NONDETERMINISTIC = 'nondeterministic_output';
 
-type Part = Omit<ServerRow, 'flags' | 'keys' | 'categories'>;
-
-const open = (part: Part): ServerRow => ({
-  ...part,
-  flags: FLAGS,
-  keys: NO_KEYS,
-  categories: CATEGORIES,
-});
-const admin = (part: Part): ServerRow => ({
-  ...part,
-  flags: ADMIN_FLAGS,
-  keys: NO_KEYS,
-  categories: ADMIN_CATEGORIES,
+const open = rowsWith({ flags: FLAGS, categories: '@slow @connection', traits: CLIENT_STATE });
+const admin = rowsWith({
+  flags: `admin ${FLAGS}`,
+  categories: '@admin @slow @dangerous @connection',
+  traits: CLIENT_STATE,
 });
 
 const SUBCOMMANDS: readonly ServerRow[] = [
@@ -50,7 +43,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'info',
     arity: 2,
-    traits: CLIENT_STATE,
     tips: NONDETERMINISTIC,
     summary: 'Describes this connection, in the format of LIST.',
     since: '6.2.0',
@@ -61,7 +53,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'list',
     arity: -2,
-    traits: CLIENT_STATE,
     tips: NONDETERMINISTIC,
     syntax: FILTER_SYNTAX,
     summary:
@@ -122,7 +113,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'capa',
     arity: -3,
-    traits: CLIENT_STATE,
     syntax: 'capability [capability ...]',
     summary: 'Declares capabilities of the client, by which LIST and KILL can filter.',
     since: '8.0.0',
@@ -135,7 +125,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'no-evict',
     arity: 3,
-    traits: CLIENT_STATE,
     syntax: '<ON | OFF>',
     summary: 'Sets the no-evict flag; Kvorum never evicts connections anyway.',
     since: '7.0.0',
@@ -213,15 +202,11 @@ const SUBCOMMANDS: readonly ServerRow[] = [
 
 export const CLIENT_COMMANDS = serverCommands('connection', [
   {
+    ...CONTAINER,
     name: 'client',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: { ...CONTAINER, managesClients: true, isOnSentinelPort: true },
-    categories: '@slow',
+    traits: { ...CONTAINER.traits, managesClients: true, isOnSentinelPort: true },
     summary: 'Manages client connections.',
     since: '2.4.0',
-    complexity: 'See each subcommand',
     helpCategory: '@connection',
     subcommands: SUBCOMMANDS,
   },

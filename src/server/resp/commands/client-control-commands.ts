@@ -2,28 +2,26 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { NOT_AN_INTEGER } from '../../../redis/commands/replies/error-replies.ts';
 import { error, OK } from '../../../redis/commands/replies/reply.ts';
 import { CLIENT_STATE } from '../../../redis/commands/trait-families.ts';
 import type { ServerRow } from '../../../redis/server-state/client-call.ts';
+import { rowsWith } from '../../../redis/server-state/client-call.ts';
 import { FILTER_SYNTAX } from './client-filter.ts';
 import { killClients, unblockClient } from './client-requests.ts';
 
 const NO_SUCH_CLIENT = error('ERR No such client');
 
-const control = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
-  ...row,
+const control = rowsWith({
   flags: 'admin noscript loading stale',
-  keys: NO_KEYS,
   categories: '@admin @slow @dangerous @connection',
+  traits: CLIENT_STATE,
 });
 
 export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'kill',
     arity: -3,
-    traits: CLIENT_STATE,
     syntax: `ip:port | ${FILTER_SYNTAX}`,
     summary: 'Closes connections on all nodes. NOT- before a filter inverts it.',
     since: '2.4.0',
@@ -41,7 +39,6 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'pause',
     arity: -3,
-    traits: CLIENT_STATE,
     syntax: 'timeout [WRITE | ALL]',
     summary: 'Pauses all commands, or only writes, from the clients of this machine.',
     since: '3.0.0',
@@ -60,7 +57,6 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'unpause',
     arity: 2,
-    traits: CLIENT_STATE,
     summary: 'Resumes paused clients.',
     since: '6.2.0',
     complexity: 'O(N) for N paused clients',
@@ -71,7 +67,6 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'unblock',
     arity: -3,
-    traits: CLIENT_STATE,
     syntax: 'client-id [TIMEOUT | ERROR]',
     summary: 'Ends the wait of a client that is blocked, on any node.',
     since: '5.0.0',

@@ -2,7 +2,6 @@
 // (services/tracking/tracking.ts). The errors are those of Redis 7.0.
 
 import { integer64 } from '../../../base/integer64.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
 import {
   error,
@@ -13,14 +12,10 @@ import {
 } from '../../../redis/commands/replies/reply.ts';
 import { CLIENT_STATE } from '../../../redis/commands/trait-families.ts';
 import type { ClientCall, ServerRow } from '../../../redis/server-state/client-call.ts';
+import { rowsWith } from '../../../redis/server-state/client-call.ts';
 import type { Tracker } from '../../../redis/sessions/session.ts';
 
-const row = (part: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
-  ...part,
-  flags: 'noscript loading stale',
-  keys: NO_KEYS,
-  categories: '@slow @connection',
-});
+const row = rowsWith({ flags: 'noscript loading stale', categories: '@slow @connection' });
 
 /**
  * Prefixes are limited because every key change is compared with every prefix, and each prefix with

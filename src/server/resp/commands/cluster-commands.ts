@@ -13,13 +13,14 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { ClusterStatus, MemberStatus } from '../../../cluster/node/status.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER, NO_KEYS } from '../../../redis/commands/command.ts';
 import { NOT_AN_INTEGER, readFailedReply } from '../../../redis/commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, type Reply } from '../../../redis/commands/replies/reply.ts';
-import { CONTAINER, KEYLESS } from '../../../redis/commands/trait-families.ts';
+import { KEYLESS } from '../../../redis/commands/trait-families.ts';
 import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {
   type ClientCall,
+  rowsWith,
   type ServerRow,
   serverCommands,
 } from '../../../redis/server-state/client-call.ts';
@@ -35,11 +36,11 @@ const SLOT_LISTING: RowTraits = {
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';
 
-const subcommandRow = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
-  ...row,
+const subcommandRow = rowsWith({
   flags: 'stale',
-  keys: NO_KEYS,
   categories: '@slow',
+  traits: KEYLESS,
+  since: '3.0.0',
 });
 
 function replicasRow(name: string, since: string): ServerRow {
@@ -66,10 +67,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'slots',
     arity: 2,
-    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the node to contact for each slot range.',
-    since: '3.0.0',
     complexity: 'O(N) for N ranges',
     run({ session, store }) {
       session.isClusterAware = true;
@@ -80,7 +79,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'shards',
     arity: 2,
-    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the nodes, each with all of its slot ranges.',
     since: '7.0.0',
@@ -94,10 +92,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'nodes',
     arity: 2,
-    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the nodes with their state and slots, one per line.',
-    since: '3.0.0',
     complexity: PER_NODE,
     /**
      * People and tools also run this subcommand on non-cluster connections, so it does not mark the
@@ -111,10 +107,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'info',
     arity: 2,
-    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns whether every slot is served, and the epoch.',
-    since: '3.0.0',
     run({ store }) {
       return { kind: 'verbatim', text: infoText(store.cluster.status()) };
     },
@@ -122,9 +116,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'myid',
     arity: 2,
-    traits: KEYLESS,
     summary: 'Returns the id of this node.',
-    since: '3.0.0',
     run({ store }) {
       return store.cluster.status().self;
     },
@@ -132,7 +124,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'myshardid',
     arity: 2,
-    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the id of this node, because each node appears as a shard of its own.',
     since: '7.2.0',
@@ -146,7 +137,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     traits: { ...KEYLESS, inScript: 'allowed' },
     syntax: 'key',
     summary: 'Returns the slot of a key.',
-    since: '3.0.0',
     complexity: 'O(N) for a key of N bytes',
     run({ args }) {
       return slotOf(args[2] as Buffer);
@@ -158,7 +148,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     traits: SLOT_LISTING,
     syntax: 'slot',
     summary: 'Counts the keys that this node stores for a slot.',
-    since: '3.0.0',
     /**
      * Counts the keys in the local replica, whether this node is a primary or a fallback of the
      * slot.
@@ -177,7 +166,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     tips: NONDETERMINISTIC,
     syntax: 'slot count',
     summary: 'Lists keys of a slot.',
-    since: '3.0.0',
     complexity: 'O(N) for N requested keys',
     async run(call) {
       const { args, keyspace, store } = call;
@@ -206,7 +194,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'links',
     arity: 2,
-    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns an empty list, because the links between nodes are internal.',
     since: '7.0.0',
@@ -222,15 +209,10 @@ const SUBCOMMANDS: readonly ServerRow[] = [
 
 export const CLUSTER_COMMANDS = serverCommands('cluster', [
   {
+    ...CONTAINER,
     name: 'cluster',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Describes the cluster and its slots.',
     since: '3.0.0',
-    complexity: 'See each subcommand',
     subcommands: SUBCOMMANDS,
   },
 ]);

@@ -2,20 +2,18 @@
 
 import { parseClientGlob } from '../../../base/glob.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { LOWEST_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
 import { wordAt } from '../../../redis/commands/logged-words.ts';
 import { error, map, OK } from '../../../redis/commands/replies/reply.ts';
 import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
 import type { ServerRow } from '../../../redis/server-state/client-call.ts';
+import { rowsWith } from '../../../redis/server-state/client-call.ts';
 import { configParameters, setParameters } from '../../../redis/server-state/config-parameters.ts';
 
 const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
 
-const admin = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
-  ...row,
+const admin = rowsWith({
   flags: 'admin noscript loading stale',
-  keys: NO_KEYS,
   categories: '@admin @slow @dangerous',
 });
 

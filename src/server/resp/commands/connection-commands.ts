@@ -51,14 +51,14 @@ const HELLO_NEEDS_LOGIN = error(
 const OTHER_DATABASE = error(
   'ERR a script cannot select another database: send SELECT before the script [BAD_OPTION]',
 );
-const FAST = '@fast @connection';
+const FAST = { keys: NO_KEYS, categories: '@fast @connection' };
 
 export const CONNECTION_COMMANDS = serverCommands('connection', [
   {
+    ...FAST,
     name: 'hello',
     arity: -1,
     flags: HANDSHAKE,
-    keys: NO_KEYS,
     traits: {
       ...KEYLESS_NO_SCRIPT,
       order: 'barrier',
@@ -67,7 +67,6 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
       isSecret: followsAuthOption,
       isOnSentinelPort: true,
     },
-    categories: FAST,
     syntax: '[protover [AUTH username password] [SETNAME clientname]]',
     summary: 'Negotiates the protocol version and identifies the server.',
     since: '6.0.0',
@@ -109,12 +108,11 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     },
   },
   {
+    ...FAST,
     name: 'auth',
     arity: -2,
     flags: HANDSHAKE,
-    keys: NO_KEYS,
     traits: { ...STANDALONE, isSecret: (_, at) => at > 0, isOnSentinelPort: true },
-    categories: FAST,
     syntax: '[username] password',
     summary: 'Logs in as the given user, or as the user default.',
     since: '1.0.0',
@@ -127,10 +125,10 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     },
   },
   {
+    ...FAST,
     name: 'ping',
     arity: -1,
     flags: 'fast',
-    keys: NO_KEYS,
     traits: {
       ...KEYLESS,
       order: 'deferred',
@@ -139,7 +137,6 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
       carriesData: true,
       isOnSentinelPort: true,
     },
-    categories: FAST,
     tips: 'request_policy:all_shards response_policy:all_succeeded',
     syntax: '[message]',
     summary: 'Returns PONG, or the message.',
@@ -152,12 +149,11 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     },
   },
   {
+    ...FAST,
     name: 'echo',
     arity: 2,
     flags: 'loading stale fast',
-    keys: NO_KEYS,
     traits: { ...KEYLESS, order: 'deferred', inScript: 'allowed', carriesData: true },
-    categories: FAST,
     syntax: 'message',
     summary: 'Returns the message.',
     since: '1.0.0',
@@ -166,12 +162,11 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     },
   },
   {
+    ...FAST,
     name: 'quit',
     arity: -1,
     flags: HANDSHAKE,
-    keys: NO_KEYS,
     traits: { ...NEVER_QUEUED, isForSubscribers: true, isOnSentinelPort: true },
-    categories: FAST,
     summary: 'Closes the connection after sending the pending replies.',
     since: '1.0.0',
     run({ session }) {
@@ -180,10 +175,10 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     },
   },
   {
+    ...FAST,
     name: 'reset',
     arity: 1,
     flags: HANDSHAKE,
-    keys: NO_KEYS,
     traits: {
       ...NEVER_QUEUED,
       order: 'barrier',
@@ -191,7 +186,6 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
       maySelect: true,
       isForSubscribers: true,
     },
-    categories: FAST,
     summary: 'Resets the connection to its initial state.',
     since: '6.2.0',
     /** Restores the state of a new connection, except that it stays marked as cluster-aware. */
@@ -213,10 +207,10 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     },
   },
   {
+    ...FAST,
     name: 'select',
     arity: 2,
     flags: 'loading stale fast',
-    keys: NO_KEYS,
     traits: {
       ...KEYLESS,
       order: 'barrier',
@@ -225,7 +219,6 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
       namedDatabases: (args) => args.slice(1),
       maySelect: true,
     },
-    categories: FAST,
     syntax: 'index',
     summary: 'Selects the keyspace of this connection by its number.',
     since: '1.0.0',
@@ -248,12 +241,11 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
 
 export const CLIENT_SETUP_COMMANDS = serverCommands('kvorum', [
   {
+    ...FAST,
     name: 'kv.cluster',
     arity: 1,
     flags: 'noscript stale fast no_auth loading',
-    keys: NO_KEYS,
     traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'refused', redisEquivalent: 'hello' },
-    categories: FAST,
     summary: 'Returns the UUID of the cluster, or null if this node does not know it yet.',
     since: '0.1.0',
     /** Needs no login, so that a client can check an address before it sends its password. */
@@ -263,12 +255,11 @@ export const CLIENT_SETUP_COMMANDS = serverCommands('kvorum', [
     },
   },
   {
+    ...FAST,
     name: 'kv.http',
     arity: 1,
     flags: 'noscript loading stale fast',
-    keys: NO_KEYS,
     traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'refused', redisEquivalent: 'info' },
-    categories: FAST,
     summary: 'Turns this connection into a connection to the HTTP API of the node.',
     since: '0.1.0',
     /** Grants nothing by itself, because each HTTP request must carry its own credentials. */
@@ -282,23 +273,21 @@ export const CLIENT_SETUP_COMMANDS = serverCommands('kvorum', [
 
 export const ROUTING_COMMANDS = serverCommands('cluster', [
   {
+    ...FAST,
     name: 'readonly',
     arity: 1,
     flags: 'loading stale fast',
-    keys: NO_KEYS,
     traits: KEYLESS,
-    categories: FAST,
     summary: 'Accepted for compatibility; every replica serves reads anyway.',
     since: '3.0.0',
     run: markClusterAware,
   },
   {
+    ...FAST,
     name: 'readwrite',
     arity: 1,
     flags: 'loading stale fast',
-    keys: NO_KEYS,
     traits: KEYLESS,
-    categories: FAST,
     summary: 'Accepted for compatibility; every replica accepts writes anyway.',
     since: '3.0.0',
     run() {
@@ -306,12 +295,11 @@ export const ROUTING_COMMANDS = serverCommands('cluster', [
     },
   },
   {
+    ...FAST,
     name: 'asking',
     arity: 1,
     flags: 'fast',
-    keys: NO_KEYS,
     traits: { ...KEYLESS, redirectHint: 'follows-ask' },
-    categories: FAST,
     summary: 'Accepted for compatibility; clients never see a partly migrated slot.',
     since: '3.0.0',
     run: markClusterAware,

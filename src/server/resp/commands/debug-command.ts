@@ -15,10 +15,12 @@ import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { dumpKey } from '../../../redis/commands/keys/dump.ts';
 import { encodingOf } from '../../../redis/commands/keys/object.ts';
 import { wordAt } from '../../../redis/commands/logged-words.ts';
-import { readFailedReply } from '../../../redis/commands/replies/error-replies.ts';
+import {
+  readFailedReply,
+  wrongSubcommandReply,
+} from '../../../redis/commands/replies/error-replies.ts';
 import {
   error,
-  errorWithBytes,
   isError,
   map,
   OK,
@@ -161,13 +163,11 @@ export const DEBUG_COMMANDS = serverCommands('server', [
     since: '1.0.0',
     run(call) {
       const [, word, ...words] = call.args as readonly [Buffer, Buffer, ...Buffer[]];
-      const name = word.toString('latin1');
-      const found = SUBCOMMANDS.get(name.toLowerCase());
+      const found = SUBCOMMANDS.get(word.toString('latin1').toLowerCase());
       if (found !== undefined && (found.count ?? words.length) === words.length) {
         return found.run(call, words);
       }
-      const what = `unknown subcommand or wrong number of arguments for '${name}'`;
-      return errorWithBytes(`ERR ${what}. Try DEBUG HELP.`);
+      return wrongSubcommandReply(call.args);
     },
   },
 ]);

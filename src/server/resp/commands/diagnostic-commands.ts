@@ -4,12 +4,14 @@
 import { integer64 } from '../../../base/integer64.ts';
 import { sum } from '../../../base/lists/sums.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER, NO_KEYS } from '../../../redis/commands/command.ts';
 import { MEMORY_USAGE } from '../../../redis/commands/keys/object.ts';
+import { wrongSubcommandReply } from '../../../redis/commands/replies/error-replies.ts';
 import { error, map, OK, type Reply, simple } from '../../../redis/commands/replies/reply.ts';
-import { CONTAINER, KEYLESS, KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
+import { KEYLESS, KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
+  rowsWith,
   type ServerRow,
   serverCommands,
 } from '../../../redis/server-state/client-call.ts';
@@ -23,15 +25,19 @@ const ALL_SHARDS = 'request_policy:all_shards';
 const SPECIAL_RESPONSE = 'response_policy:special';
 const ADMIN = { categories: '@admin @slow @dangerous' };
 
-const slowLog = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'>): ServerRow => {
-  return { ...row, ...ADMIN, flags: 'admin loading stale', keys: NO_KEYS, since: '2.2.12' };
-};
-const memory = (
-  row: Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'> & Partial<ServerRow>,
-): ServerRow => {
-  const tips = `nondeterministic_output ${ALL_SHARDS} ${SPECIAL_RESPONSE}`;
-  return { tips, flags: '', keys: NO_KEYS, categories: '@slow', since: '4.0.0', ...row };
-};
+const slowLog = rowsWith({
+  ...ADMIN,
+  flags: 'admin loading stale',
+  since: '2.2.12',
+  traits: KEYLESS,
+});
+const memory = rowsWith({
+  flags: '',
+  categories: '@slow',
+  tips: `nondeterministic_output ${ALL_SHARDS} ${SPECIAL_RESPONSE}`,
+  since: '4.0.0',
+  traits: KEYLESS,
+});
 
 const BAD_COUNT = error('ERR count should be greater than or equal to -1');
 const SLOW_COMMANDS_SHOWN = 10;
@@ -48,10 +54,7 @@ const SLOWLOG: readonly ServerRow[] = [
     run(call) {
       const { args, server } = call;
       const count = args[2] === undefined ? BigInt(SLOW_COMMANDS_SHOWN) : integer64(args[2]);
-      if (args.length > 3) {
-        const what = `unknown subcommand or wrong number of arguments for '${args[1]}'`;
-        return error(`ERR ${what}. Try SLOWLOG HELP.`);
-      }
+      if (args.length > 3) return wrongSubcommandReply(args);
       if (count === undefined || count < -1n) return BAD_COUNT;
       const { capacity } = server.diagnostics.slowLog;
       const shown = count === -1n ? capacity : Math.min(Number(count), capacity);
@@ -69,7 +72,6 @@ const SLOWLOG: readonly ServerRow[] = [
   slowLog({
     name: 'len',
     arity: 2,
-    traits: KEYLESS,
     tips: `${ALL_NODES} response_policy:agg_sum nondeterministic_output`,
     summary: 'Returns the number of entries in the slow log.',
     run(call) {
@@ -82,7 +84,6 @@ const SLOWLOG: readonly ServerRow[] = [
   slowLog({
     name: 'reset',
     arity: 2,
-    traits: KEYLESS,
     tips: `${ALL_NODES} response_policy:all_succeeded`,
     summary: 'Clears the slow log.',
     run(call) {
@@ -96,14 +97,12 @@ const MEMORY: readonly ServerRow[] = [
   memory({
     name: 'stats',
     arity: 2,
-    traits: KEYLESS,
     summary: 'Describes the memory of the processes of this machine.',
     run: memoryStats,
   }),
   memory({
     name: 'doctor',
     arity: 2,
-    traits: KEYLESS,
     summary: 'Points to the documentation on memory use.',
     run: () => ({
       kind: 'verbatim',
@@ -115,14 +114,12 @@ const MEMORY: readonly ServerRow[] = [
   memory({
     name: 'malloc-stats',
     arity: 2,
-    traits: KEYLESS,
     summary: 'Reports that allocator statistics are not supported.',
     run: () => ({ kind: 'verbatim', text: 'Stats not supported for the current allocator' }),
   }),
   memory({
     name: 'purge',
     arity: 2,
-    traits: KEYLESS,
     tips: `${ALL_SHARDS} response_policy:all_succeeded`,
     summary: 'Accepted for compatibility; memory is released automatically.',
     run: () => OK,
@@ -169,51 +166,31 @@ function memoryReply(usage: NodeJS.MemoryUsage, { databases, totals }: Figures):
 
 export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
   {
+    ...CONTAINER,
     name: 'slowlog',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Reads and resets the slow log.',
     since: '2.2.12',
-    complexity: 'See each subcommand',
     subcommands: SLOWLOG,
   },
   {
+    ...CONTAINER,
     name: 'latency',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Reports command latencies.',
     since: '2.8.13',
-    complexity: 'See each subcommand',
     subcommands: LATENCY_SUBCOMMANDS,
   },
   {
+    ...CONTAINER,
     name: 'memory',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Reports memory usage.',
     since: '4.0.0',
-    complexity: 'See each subcommand',
     subcommands: MEMORY,
   },
   {
+    ...CONTAINER,
     name: 'module',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Lists the built-in features that Redis has in modules.',
     since: '4.0.0',
-    complexity: 'See each subcommand',
     subcommands: [
       {
         name: 'list',

@@ -5,7 +5,8 @@ import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { ChangeLibraries } from '../../../cluster/node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../parts/rdb/dump.ts';
 import type { Handler } from '../../../redis/commands/command.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER } from '../../../redis/commands/command.ts';
+import { wrongSubcommandReply } from '../../../redis/commands/replies/error-replies.ts';
 import {
   error,
   errorWithBytes,
@@ -21,13 +22,10 @@ import {
   libraryErrorReply,
   withLibraries,
 } from '../../../redis/commands/scripts/libraries.ts';
-import {
-  CONTAINER,
-  KEYLESS_NO_SCRIPT,
-  STANDALONE,
-} from '../../../redis/commands/trait-families.ts';
+import { KEYLESS_NO_SCRIPT, STANDALONE } from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
+  rowsWith,
   type ServerRow,
   serverCommands,
 } from '../../../redis/server-state/client-call.ts';
@@ -44,36 +42,25 @@ const BAD_POLICY = error(
   'ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.',
 );
 
-const ALL_SHARDS_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
-
-type Part = Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'> & {
-  readonly flags?: string;
-};
-
-const subcommandRow = ({ flags = '', ...row }: Part): ServerRow => {
-  return {
-    ...row,
-    flags: `noscript ${flags}`.trim(),
-    keys: NO_KEYS,
-    categories: SCRIPT_CATEGORIES,
-    since: '7.0.0',
-  };
-};
-const writeSubcommandRow = ({ flags = '', ...row }: Part): ServerRow => ({
-  ...row,
-  flags: `write ${flags} noscript`.replace('  ', ' '),
-  keys: NO_KEYS,
-  categories: `@write ${SCRIPT_CATEGORIES}`,
-  tips: ALL_SHARDS_TIPS,
+const subcommandRow = rowsWith({
+  flags: 'noscript',
+  categories: SCRIPT_CATEGORIES,
   since: '7.0.0',
+  traits: KEYLESS_NO_SCRIPT,
+});
+const writeSubcommandRow = rowsWith({
+  flags: 'write noscript',
+  categories: `@write ${SCRIPT_CATEGORIES}`,
+  tips: 'request_policy:all_shards response_policy:all_succeeded',
+  since: '7.0.0',
+  traits: STANDALONE,
 });
 
 const SUBCOMMANDS: readonly ServerRow[] = [
   writeSubcommandRow({
     name: 'load',
     arity: -3,
-    flags: 'denyoom',
-    traits: STANDALONE,
+    flags: 'write denyoom noscript',
     syntax: '[REPLACE] function-code',
     summary: 'Stores a library on all nodes and returns its name.',
     async run(call) {
@@ -90,7 +77,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   writeSubcommandRow({
     name: 'delete',
     arity: 3,
-    traits: STANDALONE,
     syntax: 'library-name',
     summary: 'Deletes a library on all nodes.',
     async run(call) {
@@ -104,11 +90,10 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   writeSubcommandRow({
     name: 'flush',
     arity: -2,
-    traits: STANDALONE,
     syntax: '[ASYNC | SYNC]',
     summary: 'Deletes all libraries.',
     async run(call) {
-      if (call.args.length > 3) return wrongCount(call);
+      if (call.args.length > 3) return wrongSubcommandReply(call.args);
       if (!/^a?sync$/i.test((call.args[2] ?? 'sync').toString('latin1'))) {
         return error('ERR FUNCTION FLUSH only supports SYNC|ASYNC option');
       }
@@ -118,7 +103,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'list',
     arity: -2,
-    traits: KEYLESS_NO_SCRIPT,
     tips: 'nondeterministic_output_order',
     syntax: '[LIBRARYNAME library-name-pattern] [WITHCODE]',
     summary: 'Describes the libraries and their functions.',
@@ -127,15 +111,13 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'dump',
     arity: 2,
-    traits: KEYLESS_NO_SCRIPT,
     summary: 'Serializes all libraries for FUNCTION RESTORE, in the format of Redis.',
     run: ({ store }) => dumpOfLibraries(store.libraries.map((text) => Buffer.from(text, 'latin1'))),
   }),
   writeSubcommandRow({
     name: 'restore',
     arity: -3,
-    flags: 'denyoom',
-    traits: STANDALONE,
+    flags: 'write denyoom noscript',
     syntax: 'serialized-value [FLUSH | APPEND | REPLACE]',
     summary: 'Restores libraries from the output of FUNCTION DUMP.',
     run: restore,
@@ -143,8 +125,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'kill',
     arity: 2,
-    flags: 'allow_busy',
-    traits: KEYLESS_NO_SCRIPT,
+    flags: 'noscript allow_busy',
     tips: 'request_policy:all_shards response_policy:one_succeeded',
     summary: 'Kills slow scripts and functions on all nodes, like SCRIPT KILL.',
     run: async ({ server, store }) =>
@@ -153,8 +134,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'stats',
     arity: 2,
-    flags: 'allow_busy',
-    traits: KEYLESS_NO_SCRIPT,
+    flags: 'noscript allow_busy',
     tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
     summary: 'Shows the slow function running on this machine, and the number of functions.',
     run: stats,
@@ -218,7 +198,7 @@ function withErrorReplies(run: Handler<ClientCall>): Handler<ClientCall> {
 
 async function restore(call: ClientCall): Promise<Reply> {
   const [, , dump, word] = call.args;
-  if (call.args.length > 4) return wrongCount(call);
+  if (call.args.length > 4) return wrongSubcommandReply(call.args);
   const policy = (word ?? 'append').toString('latin1').toLowerCase();
   if (!['append', 'replace', 'flush'].includes(policy)) return BAD_POLICY;
   const texts = parseDumpedLibraries(dump as Buffer, call.server.limits.valueBytesMax);
@@ -287,21 +267,13 @@ function runningReply({ name, words, forMs }: RunningFunction): Reply {
   ]);
 }
 
-function wrongCount({ args }: ClientCall): Reply {
-  const what = `unknown subcommand or wrong number of arguments for '${args[1]}'`;
-  return error(`ERR ${what}. Try FUNCTION HELP.`);
-}
-
 export const FUNCTION_COMMANDS = serverCommands('scripting', [
   {
+    ...CONTAINER,
     name: 'function',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Manages the function libraries that the cluster stores.',
     since: '7.0.0',
+    complexity: 'O(1)',
     helpCategory: '@scripting',
     subcommands: SUBCOMMANDS.map((row) => ({
       ...row,

@@ -2,15 +2,15 @@
 // routing from it.
 
 import { parseClientGlob } from '../../../base/glob.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
 import type { CommandIndex } from '../../../redis/commands/command-index.ts';
-import { keysOf } from '../../../redis/commands/command-keys.ts';
+import { fitsArity, keysOf } from '../../../redis/commands/command-keys.ts';
 import { LOWEST_ARGUMENTS_MAX, MANY_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
 import type { KeySpec } from '../../../redis/commands/command-spec.ts';
 import { SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
 import { error, map, type Reply, simple } from '../../../redis/commands/replies/reply.ts';
 import { KEYLESS } from '../../../redis/commands/trait-families.ts';
 import {
+  rowsWith,
   type ServerCommand,
   type ServerRow,
   serverCommands,
@@ -21,12 +21,7 @@ const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';
 const PER_COMMAND = 'O(N) for N requested commands';
 
-const subcommandRow = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
-  ...row,
-  flags: 'loading stale',
-  keys: NO_KEYS,
-  categories: '@slow @connection',
-});
+const subcommandRow = rowsWith({ flags: 'loading stale', categories: '@slow @connection' });
 
 /**
  * Returns COMMAND and its subcommands. `index` must contain these rows too by the time they run.
@@ -123,8 +118,7 @@ function keysRow(
       if (found.kind !== 'command') return error('ERR Invalid command specified');
       const { command } = found;
       if (command.keys.first === 0) return error('ERR The command has no key arguments');
-      const { arity } = command;
-      if (arity < 0 ? words.length < -arity : words.length !== arity) {
+      if (!fitsArity(command, words)) {
         return error('ERR Invalid number of arguments specified for command');
       }
       return toReply(command, words);

@@ -2,11 +2,11 @@
 // them.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { errorWithBytes, map, type Reply } from '../../../redis/commands/replies/reply.ts';
 import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
 import type { LatencyEvent, LatencySample } from '../../../redis/diagnostics/latency-monitor.ts';
 import type { ClientCall, ServerRow } from '../../../redis/server-state/client-call.ts';
+import { rowsWith } from '../../../redis/server-state/client-call.ts';
 import { mergeLatencyEvents } from '../../../redis/services/machine/merged-logs.ts';
 import type { Figures } from '../../../redis/services/machine/process-figures.ts';
 
@@ -16,20 +16,18 @@ const MORE_DETAIL =
   'LATENCY HISTOGRAM shows how long commands take, SLOWLOG GET lists the slow commands, and ' +
   '/metrics has more detail.';
 
-const latency = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'>): ServerRow => ({
-  tips: `nondeterministic_output ${ALL_NODES} response_policy:special`,
-  ...row,
-  categories: '@admin @slow @dangerous',
+const latency = rowsWith({
   flags: 'admin noscript loading stale',
-  keys: NO_KEYS,
+  categories: '@admin @slow @dangerous',
+  tips: `nondeterministic_output ${ALL_NODES} response_policy:special`,
   since: '2.8.13',
+  traits: KEYLESS_NO_SCRIPT,
 });
 
 export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'latest',
     arity: 2,
-    traits: KEYLESS_NO_SCRIPT,
     summary: 'Returns the latest and the highest latency of each event.',
     run: withEvents((events) =>
       Array.from(events, ([name, { samples, maximumMs }]) => {
@@ -41,7 +39,6 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'history',
     arity: 3,
-    traits: KEYLESS_NO_SCRIPT,
     syntax: 'event',
     summary: 'Returns the recent samples of an event.',
     run: withEvents((events, call) => {
@@ -52,7 +49,6 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'reset',
     arity: -2,
-    traits: KEYLESS_NO_SCRIPT,
     tips: `${ALL_NODES} response_policy:all_succeeded`,
     syntax: '[event [event ...]]',
     summary: 'Deletes the samples of some or all events, and returns the number of these events.',
@@ -68,7 +64,6 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'graph',
     arity: 3,
-    traits: KEYLESS_NO_SCRIPT,
     syntax: 'event',
     summary: 'Draws the recent samples of an event as text.',
     run: withEvents(graph),
@@ -76,14 +71,12 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'doctor',
     arity: 2,
-    traits: KEYLESS_NO_SCRIPT,
     summary: 'Summarizes the events, and points to further sources of latency data.',
     run: withEvents(report),
   }),
   latency({
     name: 'histogram',
     arity: -2,
-    traits: KEYLESS_NO_SCRIPT,
     syntax: '[command [command ...]]',
     summary: 'Returns command latency histograms; plain GET and SET are sampled one in sixteen.',
     complexity: 'O(N) for N commands',

@@ -9,15 +9,12 @@ import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { PeerRequest } from '../../../dynamo/protocol/calls/peer-call.ts';
 import { SeenKeys } from '../../../redis/commands/access/many-keys.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER, NO_KEYS } from '../../../redis/commands/command.ts';
 import { MANY_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
 import { allKeys, oneKey } from '../../../redis/commands/key-specs.ts';
-import {
-  errorWithBytes,
-  type Reply,
-  streamedArray,
-} from '../../../redis/commands/replies/reply.ts';
-import { CONTAINER, KEYLESS, STANDALONE } from '../../../redis/commands/trait-families.ts';
+import { wrongSubcommandReply } from '../../../redis/commands/replies/error-replies.ts';
+import { type Reply, streamedArray } from '../../../redis/commands/replies/reply.ts';
+import { KEYLESS, STANDALONE } from '../../../redis/commands/trait-families.ts';
 import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {
   type ClientCall,
@@ -112,15 +109,10 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
     run: (call) => publish(call, 'shardChannels'),
   },
   {
+    ...CONTAINER,
     name: 'pubsub',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Inspects channels and subscriptions.',
     since: '2.8.0',
-    complexity: 'See each subcommand',
     subcommands: [
       namesRow('channels', 'channels', '2.8.0'),
       countsRow('numsub', 'channels', '2.8.0'),
@@ -236,7 +228,7 @@ function namesRow(name: string, scope: Scope, since: string): ServerRow {
     complexity: 'O(N) for N names',
     async run(call) {
       const [, , pattern, more] = call.args;
-      if (more !== undefined) return wrongCount(call);
+      if (more !== undefined) return wrongSubcommandReply(call.args);
       const names = await namesOf(call, scope, pattern && parseClientGlob(pattern));
       const slices = new TimeSlices(call.server.clock);
       let from = 0;
@@ -304,10 +296,4 @@ async function queryOtherNodes<Response>(
 ): Promise<readonly Response[]> {
   if (server.redirect === 'moved') return [];
   return (await store.servers.broadcast(request, AWAITING_SLOW_NODES)) ?? [];
-}
-
-function wrongCount({ args }: ClientCall): Reply {
-  const name = (args[1] as Buffer).toString('latin1');
-  const what = `unknown subcommand or wrong number of arguments for '${name}'`;
-  return errorWithBytes(`ERR ${what}. Try PUBSUB HELP.`);
 }

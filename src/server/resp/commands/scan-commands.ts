@@ -77,8 +77,16 @@ const FLUSH: RowTraits = {
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
 const NO_VALUES_REFUSED = error('ERR NOVALUES option can only be used in HSCAN');
-const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
-const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';
+const FLUSH_FIELDS = {
+  arity: -1,
+  flags: 'write',
+  keys: NO_KEYS,
+  categories: '@keyspace @write @slow @dangerous',
+  tips: 'request_policy:all_shards response_policy:all_succeeded',
+  syntax: '[ASYNC | SYNC]',
+  since: '1.0.0',
+  complexity: PER_KEY,
+};
 
 /** The types by the lower-case names that TYPE gives them. */
 const TYPES: ReadonlyMap<string, ValueType> = new Map(
@@ -203,33 +211,19 @@ export const SCAN_COMMANDS = [
       },
     },
     {
+      ...FLUSH_FIELDS,
       name: 'flushdb',
-      arity: -1,
-      flags: 'write',
-      keys: NO_KEYS,
       traits: { ...FLUSH, wholeKeyspaces: 'selected' },
-      categories: FLUSH_CATEGORIES,
-      tips: FLUSH_TIPS,
-      syntax: '[ASYNC | SYNC]',
       summary: 'Deletes all keys of the keyspace in the whole cluster.',
-      since: '1.0.0',
-      complexity: PER_KEY,
       async run(call) {
         return checkFlushSyntax(call) ?? (await flush(call, [call.keyspace]));
       },
     },
     {
+      ...FLUSH_FIELDS,
       name: 'flushall',
-      arity: -1,
-      flags: 'write',
-      keys: NO_KEYS,
       traits: { ...FLUSH, wholeKeyspaces: 'all', crossesKeyspaces: true },
-      categories: FLUSH_CATEGORIES,
-      tips: FLUSH_TIPS,
-      syntax: '[ASYNC | SYNC]',
       summary: 'Deletes all keys of all keyspaces.',
-      since: '1.0.0',
-      complexity: PER_KEY,
       async run(call) {
         const everything = call.store.keyspaces.map(({ number }) => number);
         return checkFlushSyntax(call) ?? (await flush(call, everything));

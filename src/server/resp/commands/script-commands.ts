@@ -1,11 +1,15 @@
 // SCRIPT, which manages the script caches of all nodes. commands/scripts/eval.ts runs the scripts.
 
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER } from '../../../redis/commands/command.ts';
 import { error, OK } from '../../../redis/commands/replies/reply.ts';
 import { addScript, SCRIPT_CATEGORIES } from '../../../redis/commands/scripts/eval.ts';
 import { isSha, scriptOf } from '../../../redis/commands/scripts/script-cache.ts';
-import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
-import { type ServerRow, serverCommands } from '../../../redis/server-state/client-call.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
+import {
+  rowsWith,
+  type ServerRow,
+  serverCommands,
+} from '../../../redis/server-state/client-call.ts';
 import {
   forgetEverywhere,
   killEverywhere,
@@ -15,13 +19,10 @@ import {
 
 export const NOT_BUSY = error('NOTBUSY No scripts in execution right now.');
 
-const subcommandRow = (
-  row: Omit<ServerRow, 'flags' | 'keys' | 'categories'> & { readonly flags?: string },
-): ServerRow => ({
-  ...row,
-  flags: `noscript ${row.flags ?? ''}`.trim(),
-  keys: NO_KEYS,
+const subcommandRow = rowsWith({
+  flags: 'noscript',
   categories: SCRIPT_CATEGORIES,
+  since: '2.6.0',
 });
 
 const SUBCOMMANDS: readonly ServerRow[] = [
@@ -47,7 +48,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     tips: 'request_policy:all_shards response_policy:agg_logical_and',
     syntax: 'sha1 [sha1 ...]',
     summary: 'Returns which of the scripts are cached on any node.',
-    since: '2.6.0',
     complexity: 'O(N) for N scripts',
     async run({ args, server, store }) {
       const shas = args.slice(2).map((each) => each.toString('latin1').toLowerCase());
@@ -62,7 +62,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: '[ASYNC | SYNC]',
     summary: 'Clears the script cache on all nodes.',
-    since: '2.6.0',
     async run({ args, server, store }) {
       const mode = (args[2] ?? 'sync').toString('latin1');
       if (args.length > 3 || !/^a?sync$/i.test(mode)) {
@@ -75,23 +74,21 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'kill',
     arity: 2,
-    flags: 'allow_busy',
+    flags: 'noscript allow_busy',
     traits: KEYLESS_NO_SCRIPT,
     tips: 'request_policy:all_shards response_policy:one_succeeded',
     summary: 'Kills slow scripts on all nodes and discards their writes.',
-    since: '2.6.0',
     run: async ({ server, store }) =>
       (await killEverywhere(server.scripts, store)) ? OK : NOT_BUSY,
   }),
   subcommandRow({
     name: 'load',
     arity: 3,
-    flags: 'stale',
+    flags: 'noscript stale',
     traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'script-load', carriesData: true },
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: 'script',
     summary: 'Caches a script for EVALSHA on any node and returns its SHA-1.',
-    since: '2.6.0',
     async run({ args, server, store }) {
       const added = await addScript(server.scripts, scriptOf(Buffer.from(args[2] as Buffer), true));
       if ('refused' in added) return added.refused;
@@ -102,7 +99,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'show',
     arity: 3,
-    flags: 'stale',
+    flags: 'noscript stale',
     traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'script-look-up' },
     syntax: 'sha1',
     summary: 'Returns the text of a script that is cached on any node.',
@@ -117,14 +114,11 @@ const SUBCOMMANDS: readonly ServerRow[] = [
 
 export const SCRIPT_COMMANDS = serverCommands('scripting', [
   {
+    ...CONTAINER,
     name: 'script',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Manages the script cache.',
     since: '2.6.0',
+    complexity: 'O(1)',
     helpCategory: '@scripting',
     subcommands: SUBCOMMANDS,
   },

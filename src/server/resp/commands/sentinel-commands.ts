@@ -3,9 +3,9 @@
 
 import { joinAddress } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER, NO_KEYS } from '../../../redis/commands/command.ts';
 import { error, map, type Reply, simple } from '../../../redis/commands/replies/reply.ts';
-import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerRow,
@@ -193,15 +193,11 @@ function rowsOf({ names, reply, summary, syntax }: Subcommand): ServerRow[] {
 export const SENTINEL_COMMANDS = [
   ...serverCommands('sentinel', [
     {
+      ...CONTAINER,
       name: 'sentinel',
-      arity: -2,
-      flags: '',
-      keys: NO_KEYS,
-      traits: { ...CONTAINER, isOnSentinelPort: true },
-      categories: '@slow',
+      traits: { ...CONTAINER.traits, isOnSentinelPort: true },
       summary: 'Describes the cluster to clients that are configured for Redis Sentinel.',
       since: '2.8.4',
-      complexity: 'See each subcommand',
       subcommands: SUBCOMMANDS.flatMap(rowsOf),
     },
   ]),

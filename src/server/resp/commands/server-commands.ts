@@ -7,9 +7,9 @@ import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
 import type { ClusterStatus } from '../../../cluster/node/status.ts';
-import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER, NO_KEYS } from '../../../redis/commands/command.ts';
 import { LOWEST_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
-import { CONTAINER, KEYLESS } from '../../../redis/commands/trait-families.ts';
+import { KEYLESS } from '../../../redis/commands/trait-families.ts';
 import type { CallCounts } from '../../../redis/diagnostics/counters.ts';
 import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
 import type { Figures } from '../../../redis/services/machine/process-figures.ts';
@@ -19,15 +19,10 @@ import { listRoleFields, listSentinelFields } from './role-replies.ts';
 
 export const SERVER_COMMANDS = serverCommands('server', [
   {
+    ...CONTAINER,
     name: 'config',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
-    traits: CONTAINER,
-    categories: '@slow',
     summary: 'Reads and changes the configuration.',
     since: '2.0.0',
-    complexity: 'See each subcommand',
     subcommands: CONFIG_SUBCOMMANDS,
   },
   {

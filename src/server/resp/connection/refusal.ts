@@ -2,6 +2,7 @@
 // of arguments, or a node that is still starting.
 
 import type { Found } from '../../../redis/commands/command-index.ts';
+import { fitsArity } from '../../../redis/commands/command-keys.ts';
 import { checkCommandSize } from '../../../redis/commands/command-size.ts';
 import { MISSING_COMMANDS, missingHint } from '../../../redis/commands/missing-commands.ts';
 import { error, errorWithBytes, type Reply } from '../../../redis/commands/replies/reply.ts';
@@ -28,9 +29,8 @@ export function findRejection(
     const text = `ERR unknown subcommand '${sub}'. Try ${name.toUpperCase()} HELP.`;
     return errorWithBytes(`${text} ${missingHint(`${name}|${sub}`)}`.trimEnd());
   }
-  const { name, arity, run } = found.command;
-  const isWrongCount = arity < 0 ? args.length < -arity : args.length !== arity;
-  if (isWrongCount || run === undefined) {
+  const { name, run } = found.command;
+  if (!fitsArity(found.command, args) || run === undefined) {
     return error(`ERR wrong number of arguments for '${name}' command`);
   }
   // As in Redis, only commands with the flag `loading` run while the node starts. CLUSTER does not

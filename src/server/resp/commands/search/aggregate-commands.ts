@@ -16,7 +16,7 @@ import {
 } from '../../../../parts/search/option-reader.ts';
 import type { Field } from '../../../../parts/search/schema-field.ts';
 import { ARGUMENTS_MAX } from '../../../../parts/search/search-request.ts';
-import { NO_KEYS } from '../../../../redis/commands/command.ts';
+import { CONTAINER } from '../../../../redis/commands/command.ts';
 import { bytesOf, OK, type Reply } from '../../../../redis/commands/replies/reply.ts';
 import {
   type AggregateResult,
@@ -31,7 +31,7 @@ import type { CursorOwner } from '../../../../redis/server-state/open-cursors.ts
 import { fillBatch, openCursor } from './aggregation-batches.ts';
 import { abandonCursor, type CursorName, sendCursorRequest } from './cursor-requests.ts';
 import { RunningQuery } from './running-query.ts';
-import { INDEX_USE, indexNameOf, type SearchRow, toServerRow } from './search-call.ts';
+import { INDEX_READ, INDEX_USE, indexNameOf, type SearchRow, toServerRow } from './search-call.ts';
 
 /** The objects of an empty pipeline, and those that one byte of a query or a step can become. */
 const PLAN_BYTES = 8 * 1024;
@@ -48,43 +48,38 @@ function asQuery(
 
 export const AGGREGATE_ROWS: readonly ServerRow[] = [
   toServerRow({
+    ...INDEX_READ,
     name: 'ft.aggregate',
     arity: -3,
-    flags: 'readonly',
     traits: { ...INDEX_USE, carriesData: true, argumentsMax: ARGUMENTS_MAX },
-    categories: '@read @slow @search',
     syntax: 'index query [LOAD | GROUPBY | APPLY | FILTER | SORTBY | LIMIT ...] [WITHCURSOR]',
     summary: 'Groups, transforms and sorts the documents that a query finds.',
     complexity: 'O(N log N) for N matches',
     run: asQuery(aggregate),
   }),
   {
+    ...CONTAINER,
     name: 'ft.cursor',
-    arity: -2,
-    flags: '',
-    keys: NO_KEYS,
     traits: CURSOR_USE,
-    categories: '@slow',
     summary: 'The commands on the cursors of FT.AGGREGATE.',
     since: '8.0.0',
+    complexity: 'O(1)',
     subcommands: [
       toServerRow({
+        ...INDEX_READ,
         name: 'read',
         arity: -4,
-        flags: 'readonly',
         traits: CURSOR_USE,
-        categories: '@read @slow @search',
         syntax: 'index cursor [COUNT count]',
         summary: 'Returns the next rows of an aggregation, through any node.',
         complexity: 'O(N) for N rows',
         run: asQuery(readCursor),
       }),
       toServerRow({
+        ...INDEX_READ,
         name: 'del',
         arity: 4,
-        flags: 'readonly',
         traits: CURSOR_USE,
-        categories: '@read @slow @search',
         syntax: 'index cursor',
         summary: 'Closes a cursor before its end.',
         run: asQuery(deleteCursor),
@@ -92,10 +87,9 @@ export const AGGREGATE_ROWS: readonly ServerRow[] = [
     ],
   },
   toServerRow({
+    ...INDEX_READ,
     name: 'ft.tagvals',
     arity: 3,
-    flags: 'readonly',
-    traits: INDEX_USE,
     categories: '@read @slow @dangerous @search',
     syntax: 'index field',
     summary: 'Lists the distinct values of a TAG field.',
