@@ -12,11 +12,6 @@ export const LOCK_FILE = join(ROOT, 'package-lock.json');
 
 /** Environment variable for `npm ci`: tells scripts/prepare.js that a checkout is being set up. */
 export const IN_SETUP = 'KVORUM_IN_SETUP';
-/**
- * Node.js from this major version on runs Kvorum as well as the pinned version does, so no extra
- * process is needed.
- */
-const RECENT_NODE_MAJOR = 24;
 
 /** The target of `node_modules/.bin/node`. */
 export const PINNED_NODE = join(
@@ -49,8 +44,7 @@ export function runtime() {
 
 /** Whether this process can run Kvorum; otherwise use runtime(). */
 export function mayRunHere() {
-  const major = Number(process.versions.node.split('.')[0]);
-  return major >= RECENT_NODE_MAJOR || runtime() === process.execPath;
+  return isAbleNode() || runtime() === process.execPath;
 }
 
 export function readIfThere(path) {

@@ -133,6 +133,18 @@ test('a process shuts down cleanly when its parent exits', () =>
     for (const { stdout } of await Promise.all(results)) equal(stdout, 'up\nstopped\n');
   }));
 
+test('an unsupported Node.js leaves the sources to the pinned one', async () => {
+  const { stdout } = await node(
+    script(`import { mayRunHere } from '${SCRIPTS}/checkout.js';
+      Object.defineProperty(process, 'execPath', { value: '/usr/bin/node' });
+      for (const value of ['24.9.0', '26.5.0', '26.6.0']) {
+        Object.defineProperty(process.versions, 'node', { value });
+        console.log(String(mayRunHere()));
+      }`),
+  );
+  equal(stdout, 'false\nfalse\ntrue\n');
+});
+
 test('setups are mutually exclusive, and a stale lock is ignored', () =>
   withDirectory(async (directory) => {
     // This number is larger than any process id, so no running process has it.
