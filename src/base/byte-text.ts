@@ -7,6 +7,11 @@ export function encodeUtf8(text: string): string {
   return Buffer.from(text).toString('latin1');
 }
 
+/** Returns the bytes of a byte string. */
+export function toBytes(byteString: string): Buffer {
+  return Buffer.from(byteString, 'latin1');
+}
+
 /** Converts only the letters A to Z, as tolower() of C does. */
 export function asciiLowerCase(byteString: string): string {
   return byteString.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());

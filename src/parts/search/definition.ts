@@ -7,6 +7,7 @@
 // of the field before it, as in `title TEXT weight NUMERIC`, the words SCHEMA ADD separate the two.
 // No field can begin with these words, because ADD is not a type.
 
+import { toBytes } from '../../base/byte-text.ts';
 import { SCHEMA_RELEASE, SEARCH_RELEASE } from '../../base/release.ts';
 import {
   abbreviate,
@@ -93,7 +94,7 @@ export function parseDefinition(words: readonly Buffer[]): IndexDefinition {
 
 /** Like parseDefinition(), for words with one character for each byte, as the topology has them. */
 export function parseRecordedDefinition(words: readonly string[]): IndexDefinition {
-  return parseDefinition(words.map(toBuffer));
+  return parseDefinition(words.map(toBytes));
 }
 
 /** Throws SearchError if the definition is invalid. */
@@ -135,7 +136,7 @@ export function findReleaseOfDefinition({ fieldRanges, fields }: IndexDefinition
 
 /** Whether a word after the words of this field would be read as a part of that field. */
 function isOptionOf([identifier = '', ...rest]: readonly string[], word: string): boolean {
-  const reader = new OptionReader([...rest, word].map(toBuffer));
+  const reader = new OptionReader([...rest, word].map(toBytes));
   try {
     readField(reader, { identifier, path: undefined }, 0);
     return reader.isAtEnd;
@@ -144,10 +145,6 @@ function isOptionOf([identifier = '', ...rest]: readonly string[], word: string)
     // The word is an option that lacks its argument.
     return true;
   }
-}
-
-function toBuffer(word: string): Buffer {
-  return Buffer.from(word, 'latin1');
 }
 
 export function coversKey(definition: IndexDefinition, key: string): boolean {

@@ -1,6 +1,7 @@
 // Parses the parts of a query that do not nest: words, patterns, tags, ranges, circles, vectors,
 // and the parameters that stand for them.
 
+import { toBytes } from '../../base/byte-text.ts';
 import { Glob, INNER_TOKENS_MAX, literalPrefix } from '../../base/glob.ts';
 import { createCircle, findMetersPerUnit } from './locations.ts';
 import { abbreviate, parseCount, parseNumber, refuse } from './option-reader.ts';
@@ -235,10 +236,6 @@ function compileWildcard(text: string, isTag: boolean): Pattern {
     prefix: literalPrefix(toBytes(escaped)).toString('latin1'),
     matches: (value) => glob.matches(encode(value)),
   };
-}
-
-function toBytes(text: string): Buffer {
-  return Buffer.from(text, 'latin1');
 }
 
 /**

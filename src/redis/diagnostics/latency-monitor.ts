@@ -33,8 +33,7 @@ export class LatencyMonitor {
   offer(flags: readonly string[], exactMs: number): void {
     if (this.thresholdMs === 0 || exactMs < this.thresholdMs) return;
     const name = flags.includes('fast') ? 'fast-command' : 'command';
-    const event = this.events.get(name) ?? { samples: [], maximumMs: 0 };
-    this.events.set(name, event);
+    const event = this.events.getOrInsert(name, { samples: [], maximumMs: 0 });
     const { samples } = event;
     const atSeconds = Math.floor(this.#clock.wallMs() / 1_000);
     const sameSecond = samples.at(-1)?.atSeconds === atSeconds ? samples.pop() : undefined;

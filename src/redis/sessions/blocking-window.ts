@@ -38,8 +38,7 @@ export class BlockingWindow {
     if (this.#period.openCount < this.#size) return this.#open();
     this.#timer ??= this.#clock.after(PERIOD_MS, this.#beginPeriod);
     const slot = findSlot();
-    const waiting = this.#waiting.get(slot) ?? new LinkedList();
-    this.#waiting.set(slot, waiting);
+    const waiting = this.#waiting.getOrInsertComputed(slot, () => new LinkedList());
     return new Promise((resolve) => void waiting.add(resolve));
   }
 

@@ -1,12 +1,11 @@
 // The optional port that serves only /metrics, without TLS or login. It exists for scrapers that
 // have no credentials, such as a Prometheus that finds pods by their annotations.
 
-import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { messageOf } from '../../base/errors.ts';
 import type { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
-import { listenError } from '../../base/host/network/listen-error.ts';
-import { type Address, splitAddress } from '../../base/ids.ts';
+import { listenOn } from '../../base/host/network/listen-error.ts';
+import type { Address } from '../../base/ids.ts';
 import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
 import { AllowedHostNames, checkHost } from './http-app.ts';
 import { HttpConnections } from './http-connections.ts';
@@ -47,11 +46,7 @@ export async function startMetricsServer(options: MetricsServerOptions): Promise
   // Bounds the responses that a client can queue by pipelining.
   server.maxRequestsPerSocket = 16;
   new HttpConnections(server, LIMITS, options.budget);
-  try {
-    await once(server.listen(splitAddress(options.address)), 'listening');
-  } catch (cause) {
-    throw listenError(options.address, '--metrics-listen', cause);
-  }
+  await listenOn(server, options.address, { flag: '--metrics-listen' });
   return server;
 }
 

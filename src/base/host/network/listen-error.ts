@@ -1,12 +1,27 @@
-// The error for a server that cannot bind its address.
+// Binds the address of a server, and explains why that fails.
 
+import { once } from 'node:events';
+import type { Server } from 'node:net';
 import { KvorumError } from '../../errors.ts';
-import type { Address } from '../../ids.ts';
+import { type Address, splitAddress } from '../../ids.ts';
 import { errnoOf } from '../disk/node-disk-file.ts';
 import { RAISE_LIMIT_FIX } from '../open-file-limit.ts';
 
 export type ListenFlag =
   '--listen' | '--http' | '--peer' | '--metrics-listen' | `--${'sentinel' | 'replica'}-port`;
+
+/** Lets a server listen. Rejects with a listenError(). */
+export async function listenOn(
+  server: Server,
+  address: Address,
+  { flag, backlog }: { flag: ListenFlag; backlog?: number },
+): Promise<void> {
+  try {
+    await once(server.listen({ ...splitAddress(address), backlog }), 'listening');
+  } catch (cause) {
+    throw listenError(address, flag, cause);
+  }
+}
 
 /** Returns PORT_IN_USE, IO_ERROR or BAD_OPTION. `flag` is the option that sets the address. */
 export function listenError(address: Address, flag: ListenFlag, cause: unknown): KvorumError {

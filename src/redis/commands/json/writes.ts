@@ -113,9 +113,7 @@ export function* setMany(call: Call, documents: DocumentKeys): Steps<Reply> {
   const byKey = new Map<string, Assignment[]>();
   for (let at = 1; at < args.length; at += 3) {
     const [key, path, text] = args.slice(at, at + 3) as [Buffer, Buffer, Buffer];
-    const assignments = byKey.get(toByteString(key)) ?? [];
-    assignments.push({ key, path: pathTextOf(path), text });
-    byKey.set(toByteString(key), assignments);
+    byKey.getOrInsert(toByteString(key), []).push({ key, path: pathTextOf(path), text });
     if (documents.budget.spend(1)) yield;
   }
   const written = new Map<Buffer, Buffer>();

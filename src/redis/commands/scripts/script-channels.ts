@@ -72,11 +72,7 @@ const knownCalls = new WeakMap<Buffer, readonly CommandCall[]>();
 
 /** Returns the channels of a script's messages. `args` are the words of its EVAL or FCALL. */
 export function predictChannels(script: ScriptSource, args: readonly Buffer[]): PredictedChannel[] {
-  let calls = knownCalls.get(script.text);
-  if (calls === undefined) {
-    calls = findPublishCalls(script);
-    knownCalls.set(script.text, calls);
-  }
+  const calls = knownCalls.getOrInsertComputed(script.text, () => findPublishCalls(script));
   const predicted: PredictedChannel[] = [];
   for (const { channels, commands, functionName } of calls) {
     if (functionName && functionName !== script.functionName?.toLowerCase()) continue;

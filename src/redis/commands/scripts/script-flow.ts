@@ -91,9 +91,7 @@ export class ScriptFlow {
 
   #noteReference(visit: Visit, variable: Variable): void {
     this.#variables.set(visit.node, variable);
-    const references = this.#references.get(variable) ?? [];
-    references.push(visit);
-    this.#references.set(variable, references);
+    this.#references.getOrInsert(variable, []).push(visit);
   }
 
   /** The parameters of a function that is only called, and not passed on, hold its arguments. */

@@ -1,6 +1,7 @@
 // The replies of FT.SEARCH and FT.INFO. Their RESP3 forms differ from RESP2 in more than the types,
 // and libraries read some entries of FT.INFO by position, so the order is that of Redis.
 
+import { toBytes } from '../../../base/byte-text.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../parts/search/definition.ts';
 import type { ResultPage, Row } from '../../../parts/search/result-page.ts';
@@ -51,10 +52,6 @@ type Entry = readonly [string, Reply];
 export interface Recipient {
   readonly protocol: 2 | 3;
   readonly isHttp: boolean;
-}
-
-function toBytes(byteString: string): Buffer {
-  return Buffer.from(byteString, 'latin1');
 }
 
 function toDouble(value: number): Reply {

@@ -97,9 +97,7 @@ export class MonitorRelay {
       unconfirmedBytes: 0,
       renewals: 0,
     };
-    const subscriber = this.#subscribers.get(node) ?? fresh;
-    subscriber.renewals += 1;
-    this.#subscribers.set(node, subscriber);
+    this.#subscribers.getOrInsert(node, fresh).renewals += 1;
     this.#server.diagnostics.relayLine = (line) => this.#queue(line);
   }
 

@@ -93,8 +93,7 @@ export class TrackingRedirects {
   /** Sets the target of a session, if its node confirms that. Resolves with whether it has. */
   async add(session: Session, { node, target }: { node: number; target: number }) {
     const fresh = { targets: new Map(), queue: new Map(), queuedBytes: 0, isSending: false };
-    const receiver = this.#receivers.get(node) ?? fresh;
-    this.#receivers.set(node, receiver);
+    const receiver = this.#receivers.getOrInsert(node, fresh);
     const previous = receiver.targets.get(session);
     // The receiver may check the redirect before its confirmation has arrived here.
     receiver.targets.set(session, previous ?? target);

@@ -428,8 +428,7 @@ class KeyExpiries {
     if ((this.#checkByName.get(name) ?? Number.POSITIVE_INFINITY) <= check) return;
     this.delete(name);
     this.#checkByName.set(name, check);
-    const names = this.#names.get(check) ?? new Set();
-    this.#names.set(check, names.add(name));
+    this.#names.getOrInsertComputed(check, () => new Set()).add(name);
     if (this.#timer !== undefined) return;
     this.#next = now;
     this.#scheduleCheck();

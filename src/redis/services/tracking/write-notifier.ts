@@ -177,11 +177,9 @@ export class WriteNotifier {
 
   #handleWatch(number: number, wantsExpiry: boolean): Progress {
     const untilMs = this.#clock.monotonicMs() + LEASE_MS;
-    let watcher = this.#watchers.get(number);
-    if (watcher === undefined) {
-      watcher = { run: this.#random.u32(), messages: 0, untilMs, wantsExpiry };
-      this.#watchers.set(number, watcher);
-    }
+    const watcher = this.#watchers.getOrInsertComputed(number, () => {
+      return { run: this.#random.u32(), messages: 0, untilMs, wantsExpiry };
+    });
     watcher.untilMs = untilMs;
     watcher.wantsExpiry = wantsExpiry;
     this.#listen();

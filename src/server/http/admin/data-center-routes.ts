@@ -4,15 +4,12 @@
 import Type from 'typebox';
 import type { DataCenterChange } from '../../../cluster/node/control/keyspaces/data-center-changes.ts';
 import { DataCenterChangeResponse, NewDataCenterBody } from '../../api/data-center-changes.ts';
-import { boolean, exactObject, type Json, optional, text } from '../../api/schema.ts';
+import { text } from '../../api/schema.ts';
 import { requireDecided } from '../problem.ts';
 import { NO_KEYSPACE, route } from '../route.ts';
+import { ChangeQuery, parseChangeQuery } from './keyspace-routes.ts';
 
 const NameParams = Type.Object({ name: text('The name that its nodes have in --dc.') });
-const ChangeQuery = exactObject({
-  dryRun: optional(boolean('Only returns what would happen.')),
-  force: optional(boolean('Accepts fewer copies, or disks without room.')),
-});
 
 const FAILURES = {
   403: 'The user does not have permission, or the request came from a web page.',
@@ -33,7 +30,7 @@ export const DATA_CENTER_ROUTES = [
     run({ view, node, params, query, body }) {
       const { alter } = view.keyspaceFormat;
       const wanted = { ...body, name: params.name };
-      return report(node.keyspaceChanges.dataCenters.add(wanted, alter, parseOptions(query)));
+      return report(node.keyspaceChanges.dataCenters.add(wanted, alter, parseChangeQuery(query)));
     },
   }),
   route('DELETE /v1/data-centers/:name', {
@@ -45,14 +42,10 @@ export const DATA_CENTER_ROUTES = [
     returns: ['Slots migrate, unless it was a dry run.', DataCenterChangeResponse],
     problems: FAILURES,
     run({ node, params: { name }, query }) {
-      return report(node.keyspaceChanges.dataCenters.remove(name, parseOptions(query)));
+      return report(node.keyspaceChanges.dataCenters.remove(name, parseChangeQuery(query)));
     },
   }),
 ];
-
-function parseOptions({ dryRun, force }: Json<typeof ChangeQuery>) {
-  return { isDryRun: dryRun, isConfirmed: force === true };
-}
 
 async function report(changing: Promise<DataCenterChange>) {
   const { outcome, ...change } = await changing;

@@ -13,7 +13,7 @@ import {
   KEYSPACE_NUMBER_MAX,
 } from '../../../dynamo/protocol/keyspace.ts';
 import { ChangeResponse, DropResponse, ListResponse, ReportResponse } from '../../api/keyspaces.ts';
-import { boolean, exactObject, optional, text } from '../../api/schema.ts';
+import { boolean, exactObject, type Json, optional, text } from '../../api/schema.ts';
 import type { KeyspaceFormat, Options } from '../keyspace-format.ts';
 import type { NodeView } from '../node-view.ts';
 import { requireDecided } from '../problem.ts';
@@ -32,7 +32,7 @@ const NewNumber = Type.Integer({
   description: 'The database number; by default the first free number from 16.',
 });
 const dryRun = optional(boolean('Only returns what would happen.'));
-const ChangeQuery = exactObject({
+export const ChangeQuery = exactObject({
   dryRun,
   force: optional(boolean('Accepts fewer copies, or disks without room.')),
 });
@@ -82,7 +82,7 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
             number,
             define: (number, first) => format.create({ name, number }, chosen, first),
           },
-          { isDryRun: query.dryRun, isConfirmed: query.force === true },
+          parseChangeQuery(query),
         );
         const existed = change.before !== undefined;
         if (!query.dryRun && !existed) reply.code(201);
@@ -102,7 +102,7 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
         const change = await node.keyspaceChanges.alter(
           params.keyspace,
           (current) => format.alter(current, body),
-          { isDryRun: query.dryRun, isConfirmed: query.force === true },
+          parseChangeQuery(query),
         );
         return describeChange(view, change);
       },
@@ -157,4 +157,8 @@ function formatValue(value: unknown): string {
   return Object.entries(value)
     .map(([dataCenter, copies]) => `${dataCenter}=${copies}`)
     .join(',');
+}
+
+export function parseChangeQuery({ dryRun, force }: Json<typeof ChangeQuery>) {
+  return { isDryRun: dryRun, isConfirmed: force === true };
 }

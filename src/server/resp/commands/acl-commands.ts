@@ -2,6 +2,7 @@
 // its reply, and is stored with the topology, so there is no file to save.
 
 import { randomBytes } from 'node:crypto';
+import { toBytes } from '../../../base/byte-text.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import {
@@ -307,8 +308,4 @@ function selectorFields(selector: Selector): (readonly [Reply, Reply])[] {
       ? []
       : [['databases', formatKeyspaceRules(selector)] as const]),
   ];
-}
-
-function toBytes(text: string): Buffer {
-  return Buffer.from(text, 'latin1');
 }

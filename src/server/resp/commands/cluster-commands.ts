@@ -331,10 +331,9 @@ function nodeViews(status: ClusterStatus, localAddress: string): NodeView[] {
 function rangesByOwner({ owners }: ClusterStatus): Map<NodeId, Range[]> {
   const byOwner = new Map<NodeId, Range[]>();
   for (const { owner, from, to } of [...owners].sort((a, b) => a.from - b.from)) {
-    const ranges = byOwner.get(owner);
-    const last = ranges?.at(-1);
-    if (ranges === undefined) byOwner.set(owner, [[from, to]]);
-    else if (last !== undefined && last[1] === from - 1) ranges[ranges.length - 1] = [last[0], to];
+    const ranges = byOwner.getOrInsert(owner, []);
+    const last = ranges.at(-1);
+    if (last !== undefined && last[1] === from - 1) ranges[ranges.length - 1] = [last[0], to];
     else ranges.push([from, to]);
   }
   return byOwner;

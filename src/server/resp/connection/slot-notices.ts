@@ -135,9 +135,7 @@ export class SlotNotices {
         const first = Math.max(givenUp.from, range.from);
         const last = Math.min(givenUp.to, range.to);
         if (first > last) continue;
-        const texts = slots.get(owner) ?? [];
-        texts.push(first === last ? `${first}` : `${first}-${last}`);
-        slots.set(owner, texts);
+        slots.getOrInsert(owner, []).push(first === last ? `${first}` : `${first}-${last}`);
       }
     }
     if (slots.size === 0) return false;

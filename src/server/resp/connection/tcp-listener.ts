@@ -6,7 +6,7 @@ import { messageOf } from '../../../base/errors.ts';
 import type { Log } from '../../../base/host/host.ts';
 import { withCheapReads } from '../../../base/host/network/cheap-sockets.ts';
 import { CONNECTING_CLIENTS_MAX } from '../../../base/host/network/connection-budget.ts';
-import { listenError } from '../../../base/host/network/listen-error.ts';
+import { listenOn } from '../../../base/host/network/listen-error.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
 
 /** Binds `address`, and calls `accept` with each connection that arrives there. */
@@ -37,11 +37,7 @@ export function tcpListener(log: Log, guard?: (server: Server) => void): Listen 
     const server = createServer(SOCKET_OPTIONS, (socket) => accept(withCheapReads(socket)));
     guard?.(server);
     const { host, port } = splitAddress(address);
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', (cause) => reject(listenError(address, '--listen', cause)));
-      server.listen({ host, port, backlog: CONNECTING_CLIENTS_MAX }, resolve);
-    });
-    server.removeAllListeners('error');
+    await listenOn(server, address, { flag: '--listen', backlog: CONNECTING_CLIENTS_MAX });
     server.on('error', (thrown) => log.warn('accept-failed', { reason: messageOf(thrown) }));
     const bound = server.address();
     return {

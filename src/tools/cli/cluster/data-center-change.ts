@@ -113,6 +113,13 @@ function formatChanges(name: string, { keyspaces, nodes }: DataCenterChangeRespo
 
 /** Formats quorums as `copies east=3,west=3, R=4, W=4`. */
 function formatQuorums({ copies, n, r, w }: Quorums): string {
-  const counts = Object.entries(copies ?? {}).map(([name, count]) => `${name}=${count}`);
-  return `copies ${counts.join(',') || n}, R=${r}, W=${w}`;
+  return `copies ${formatCopies(copies ?? {}) || n}, R=${r}, W=${w}`;
+}
+
+/** Formats copies as --copies takes them. */
+export function formatCopies(copies: number | Readonly<Record<string, number>>): string {
+  if (typeof copies === 'number') return String(copies);
+  return Object.entries(copies)
+    .map((entry) => entry.join('='))
+    .join();
 }

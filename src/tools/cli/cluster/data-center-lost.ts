@@ -5,10 +5,10 @@ import { printable } from '../../../base/byte-text.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import type { LossReport } from '../../../cluster/node/control/members/loss-report.ts';
 import type { TopologyReport } from '../../../cluster/node/control/members/member-changes.ts';
-import type { Copies } from '../../../dynamo/protocol/keyspace.ts';
 import { findDamagedKeys } from '../../admin/export/damaged-keys.ts';
 import { fetchJson, queryOf, sendJson } from '../../admin/http-request.ts';
 import { printData, printNote, printOutput, textTable } from '../terminal/output.ts';
+import { formatCopies } from './data-center-change.ts';
 import { type WaitFlags, waitForMigration } from './migration-wait.ts';
 
 export interface LostFlags extends WaitFlags {
@@ -97,11 +97,4 @@ function describeRisk(loss: KeyspaceLoss): string {
   return isActiveActive
     ? 'the last mergeable writes, such as SET, INCR and HSET'
     : 'the last plain writes, such as SET';
-}
-
-function formatCopies(copies: number | Copies): string {
-  if (typeof copies === 'number') return String(copies);
-  return Object.entries(copies)
-    .map(([name, count]) => `${name}=${count}`)
-    .join(',');
 }

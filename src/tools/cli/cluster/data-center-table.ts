@@ -4,12 +4,10 @@ import { isFirstProcess } from '../../../base/process-names.ts';
 import type { DataCenterStatus } from '../../../cluster/node/status.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
 import { type Column, textTable } from '../terminal/output.ts';
-import { compareNames } from './member-table.ts';
+import { compareNames, UNKNOWN } from './member-table.ts';
 
 export type DataCenterRow = Pick<DataCenterStatus, 'name' | 'nodes' | 'nodesUp'> &
   Partial<DataCenterStatus>;
-
-const UNKNOWN = '–';
 
 const COLUMNS: readonly Column<DataCenterRow>[] = [
   { title: 'Data center', text: ({ name }) => name },

@@ -3,11 +3,10 @@
 import { formatByteSize } from '../../../base/size-text.ts';
 import type { PlanResponse } from '../../../server/api/members.ts';
 import { type Column, textTable } from '../terminal/output.ts';
+import { formatSize, UNKNOWN } from './member-table.ts';
 
 type Room = Pick<PlanResponse, 'disks' | 'shortages'>;
 type Row = NonNullable<Room['disks']>[number];
-
-const UNKNOWN = '–';
 
 const COLUMNS: readonly Column<Row>[] = [
   { title: 'Node', text: ({ node }) => node },
@@ -23,10 +22,6 @@ export function formatDisks({ disks = [], shortages = [] }: Room, isApplied: boo
   if (disks.every(({ changeBytes }) => changeBytes === 0) && shortages.length === 0) return [];
   const consequence = isApplied ? 'the move will pause' : 'this requires --force';
   return [textTable(COLUMNS, disks), ...shortages.map((text) => `${text}: ${consequence}`)];
-}
-
-function formatSize(bytes: number | undefined): string {
-  return bytes === undefined ? UNKNOWN : formatByteSize(bytes);
 }
 
 function formatChange({ changeBytes }: Row): string {

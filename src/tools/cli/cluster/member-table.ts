@@ -24,7 +24,7 @@ type Figures = Pick<
 /** A member with the figures that it reports, unless it is down. */
 export type MemberRow = MemberStatus & Partial<Figures>;
 
-const UNKNOWN = '–';
+export const UNKNOWN = '–';
 
 const COLUMNS: readonly Column<MemberRow>[] = [
   { title: 'Node', text: ({ name }) => name },
@@ -81,7 +81,7 @@ function hasMuchDeadData({ dataBytes = 0, deadBytes = 0 }: MemberRow): boolean {
   return deadBytes >= Math.max(DEAD_MIN.bytes, DEAD_MIN.share * dataBytes);
 }
 
-function formatSize(bytes: number | undefined): string {
+export function formatSize(bytes: number | undefined): string {
   return bytes === undefined ? UNKNOWN : formatByteSize(bytes);
 }
 

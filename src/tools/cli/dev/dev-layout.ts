@@ -11,7 +11,7 @@ import { badOption, KvorumError } from '../../../base/errors.ts';
 import { PRIVATE_DIRECTORY_MODE } from '../../../base/host/disk/node-disk.ts';
 import { errnoOf } from '../../../base/host/disk/node-disk-file.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
-import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
+import { HTTP_OFFSET, PEER_OFFSET, PORT_MAX } from '../../config/member-list.ts';
 import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../config/sentinel-config.ts';
 import { assignDataCenters } from './dev-data-centers.ts';
 
@@ -41,7 +41,6 @@ export interface DevNode {
  * Maximum number of nodes in a development cluster. More nodes would only be slow on one machine.
  */
 export const NODES_MAX = 16;
-const PORT_MAX = 65_535;
 const HOST = '127.0.0.1';
 
 export interface DevLayoutOptions {

@@ -9,8 +9,8 @@ import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { badOption, type ErrorCode, hasCode, messageOf } from '../../../base/errors.ts';
 import type { Disk, Log } from '../../../base/host/host.ts';
-import { listenError } from '../../../base/host/network/listen-error.ts';
-import { type Address, asClusterUuid, isWildcard, splitAddress } from '../../../base/ids.ts';
+import { listenOn } from '../../../base/host/network/listen-error.ts';
+import { type Address, asClusterUuid, isWildcard } from '../../../base/ids.ts';
 import { isSameMachine } from '../../../base/process-names.ts';
 import { isPresent } from '../../../cluster/topology/topology.ts';
 import { decodeTopology } from '../../../cluster/topology/topology-codec.ts';
@@ -83,11 +83,7 @@ export async function joinMachine(
 /** Rejects with a listenError() if the node could not listen for its peers. */
 async function checkPeerPort(address: Address): Promise<void> {
   const server = createServer((socket) => socket.destroy());
-  try {
-    await once(server.listen(splitAddress(address)), 'listening');
-  } catch (cause) {
-    throw listenError(address, '--peer', cause);
-  }
+  await listenOn(server, address, { flag: '--peer' });
   await once(server.close(), 'close');
 }
 

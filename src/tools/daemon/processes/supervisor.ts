@@ -12,13 +12,12 @@
 // connections unevenly, and lets a second machine bind the same port without an error.
 
 import type { ChildProcess } from 'node:child_process';
-import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import { messageOf } from '../../../base/errors.ts';
 import type { Clock, Log } from '../../../base/host/host.ts';
 import { keepInputFiles } from '../../../base/host/input-files.ts';
 import { CONNECTING_CLIENTS_MAX } from '../../../base/host/network/connection-budget.ts';
-import { listenError } from '../../../base/host/network/listen-error.ts';
+import { listenOn } from '../../../base/host/network/listen-error.ts';
 import { readOpenFileLimit } from '../../../base/host/open-file-limit.ts';
 import { splitAddress } from '../../../base/ids.ts';
 import { nameProcess } from '../../../base/process-names.ts';
@@ -235,14 +234,10 @@ export class Supervisor {
   async #listen(): Promise<void> {
     const { config, log } = this.#options;
     const server = this.#createServer();
-    try {
-      await once(
-        server.listen({ ...splitAddress(config.clientBind), backlog: CONNECTING_CLIENTS_MAX }),
-        'listening',
-      );
-    } catch (cause) {
-      throw listenError(config.clientBind, '--listen', cause);
-    }
+    await listenOn(server, config.clientBind, {
+      flag: '--listen',
+      backlog: CONNECTING_CLIENTS_MAX,
+    });
     server.on('error', (thrown) => log.warn('accept-failed', { reason: messageOf(thrown) }));
     this.#server = server;
   }

@@ -2,6 +2,7 @@
 // its index, so one change of the topology moves it from one index to another.
 
 import { toByteString } from '../../../../base/byte-strings.ts';
+import { toBytes } from '../../../../base/byte-text.ts';
 import { SCHEMA_RELEASE } from '../../../../base/release.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import {
@@ -23,7 +24,6 @@ import {
   indexNameOf,
   listRecords,
   type SearchRow,
-  toBuffer,
   UNKNOWN_INDEX,
 } from './search-call.ts';
 
@@ -113,7 +113,7 @@ async function listAliases(call: ClientCall, search: SearchIndexes): Promise<Rep
   const record = (await listRecords(call, search)).find((each) => nameOfIndex(each) === name);
   if (record === undefined) throw UNKNOWN_INDEX;
   checkRights(call, record);
-  return { kind: 'set', items: (record.aliases ?? []).map(toBuffer) };
+  return { kind: 'set', items: (record.aliases ?? []).map(toBytes) };
 }
 
 function checkRights(call: ClientCall, { words }: IndexRecord): void {

@@ -1,6 +1,7 @@
 // Runs FT.DROPINDEX and FT.DROP. The documents are deleted first, so that the command can be
 // repeated after a failure.
 
+import { toBytes } from '../../../../base/byte-text.ts';
 import { hasCode } from '../../../../base/errors.ts';
 import { inBatches, TimeSlices } from '../../../../base/host/time-slices.ts';
 import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
@@ -15,7 +16,7 @@ import {
   mayDeleteDocument,
 } from '../../../../redis/commands/search/index-rights.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
-import { findRecord, indexNameOf, openIndex, toBuffer, UNKNOWN_INDEX } from './search-call.ts';
+import { findRecord, indexNameOf, openIndex, UNKNOWN_INDEX } from './search-call.ts';
 
 /** The keys that are deleted at once. */
 const DELETED_KEYS_MAX = 1_000;
@@ -79,7 +80,7 @@ async function deleteDocuments(call: ClientCall, listKeys: KeyListing): Promise<
     if (keys.length === 0) continue;
     // A second listing may have new keys.
     if (!(await mayDelete(keys))) return NO_KEY_PERMISSION;
-    const args = [call.args[0] as Buffer, ...keys.map(toBuffer)];
+    const args = [call.args[0] as Buffer, ...keys.map(toBytes)];
     const reply = await deleteKeys(withCommand(call, call.command, args));
     if (isError(reply)) return reply;
   }

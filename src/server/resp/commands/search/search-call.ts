@@ -105,7 +105,3 @@ export async function listRecords(call: ClientCall, search: SearchIndexes): Prom
 export function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {
   return { database: databaseAt(store.keyspaces, keyspace), name: toByteString(args[1] as Buffer) };
 }
-
-export function toBuffer(byteString: string): Buffer {
-  return Buffer.from(byteString, 'latin1');
-}

@@ -2,6 +2,7 @@
 // cluster, from its own copy of the index (cluster/node/search/).
 
 import { toByteString } from '../../../../base/byte-strings.ts';
+import { toBytes } from '../../../../base/byte-text.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import {
   addFields,
@@ -27,7 +28,6 @@ import {
   indexNameOf,
   listRecords,
   type SearchRow,
-  toBuffer,
   toServerRow,
   UNKNOWN_INDEX,
 } from './search-call.ts';
@@ -168,6 +168,6 @@ async function listIndexes(call: ClientCall, search: SearchIndexes): Promise<Rep
 async function listDefinitions(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   return (await listRecords(call, search)).map(({ aliases = [], words }) => {
     if (!mayUseIndex(call, parseRecordedDefinition(words))) return null;
-    return [words.map(toBuffer), aliases.map(toBuffer)];
+    return [words.map(toBytes), aliases.map(toBytes)];
   });
 }
