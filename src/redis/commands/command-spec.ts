@@ -1,5 +1,6 @@
 // What COMMAND reports about a Redis command, and its traits.
 
+import { CATEGORIES } from '../../parts/access/user-rules.ts';
 import type { Traits } from './traits.ts';
 
 export interface CommandSpec {
@@ -50,4 +51,21 @@ export interface CommandDocs {
   readonly since: string;
   readonly group: string;
   readonly complexity: string;
+}
+
+/** The groups whose ACL category has another name. The category @pubsub comes from a flag. */
+const GROUP_CATEGORIES: Readonly<Record<string, string>> = {
+  generic: 'keyspace',
+  'sorted-set': 'sortedset',
+  transactions: 'transaction',
+  pubsub: '',
+};
+
+/** Returns the ACL categories that the flags imply, as in Redis, and the category of the group. */
+export function deriveCategories(flags: readonly string[], group: string): string[] {
+  const implied = new Set([...flags, GROUP_CATEGORIES[group] ?? group]);
+  if (implied.has('readonly') && group !== 'scripting') implied.add('read');
+  if (implied.has('admin')) implied.add('dangerous');
+  if (!implied.has('fast')) implied.add('slow');
+  return CATEGORIES.filter((category) => implied.has(category)).map((category) => `@${category}`);
 }

@@ -5,6 +5,7 @@
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Call } from './call.ts';
 import type { CommandDocs, CommandSpec, KeySpec } from './command-spec.ts';
+import { deriveCategories } from './command-spec.ts';
 import { type Refused, type Reply, simple } from './replies/reply.ts';
 import type { ScriptCall } from './scripts/script-cache.ts';
 import { KEYLESS } from './trait-families.ts';
@@ -43,15 +44,16 @@ export interface Row<Context = Call> {
   readonly flags: string;
   readonly keys: KeySpec;
   readonly traits: RowTraits;
-  readonly categories: string;
+  /** All ACL categories, if they are not those that the flags and the group imply. */
+  readonly categories?: string | undefined;
   readonly tips?: string;
   readonly syntax?: string;
   readonly summary: string;
   readonly since: string;
   readonly complexity?: string;
   readonly run?: Handler<Context>;
-  /** The ACL category that the subcommand HELP has besides @slow. */
-  readonly helpCategory?: string;
+  /** The `categories` of the subcommand HELP. */
+  readonly helpCategories?: string;
   readonly subcommands?: readonly Row<Context>[];
 }
 
@@ -77,6 +79,7 @@ export function commandGroup<Context = Call>(
 
 function entryOf<Context>(row: Row<Context>, group: string, name: string): Command<Context> {
   const rows = row.subcommands && [...row.subcommands, helpRow(row, row.subcommands)];
+  const flags = splitWords(row.flags);
   const docs: CommandDocs = {
     summary: row.summary,
     since: row.since,
@@ -86,10 +89,10 @@ function entryOf<Context>(row: Row<Context>, group: string, name: string): Comma
   return {
     name,
     arity: row.arity,
-    flags: splitWords(row.flags),
+    flags,
     keys: row.keys,
     traits: completeTraits(row.traits),
-    categories: splitWords(row.categories),
+    categories: row.categories?.split(' ') ?? deriveCategories(flags, group),
     tips: splitWords(row.tips ?? ''),
     syntax: row.syntax ?? '',
     docs,
@@ -105,7 +108,7 @@ function helpRow<Context>(container: Row<Context>, rows: readonly Row<Context>[]
   }
   lines.push('HELP', '    Prints this help.');
   const help: Reply = lines.map(simple);
-  const { helpCategory } = container;
+
   const { isOnSentinelPort, managesClients } = container.traits;
   return {
     name: 'help',
@@ -113,7 +116,7 @@ function helpRow<Context>(container: Row<Context>, rows: readonly Row<Context>[]
     flags: 'loading stale',
     keys: NO_KEYS,
     traits: { ...KEYLESS, isOnSentinelPort, managesClients },
-    categories: helpCategory === undefined ? '@slow' : `@slow ${helpCategory}`,
+    categories: container.helpCategories,
     summary: 'Lists the subcommands.',
     since: '5.0.0',
     run: () => help,

@@ -34,20 +34,17 @@ type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
 const READ = {
   flags: 'readonly fast',
   keys: oneKey('RO access'),
-  categories: '@read @hash @fast',
   since: '2.0.0',
 };
 const READ_MANY = {
   ...READ,
   flags: 'readonly',
-  categories: '@read @hash @slow',
   complexity: 'O(log N + M) for M returned fields',
 };
 const READ_ALL = { ...READ_MANY, arity: 2, syntax: 'key', tips: 'nondeterministic_output_order' };
 const PER_FIELD = 'O(log N) for each field';
 const WRITE = {
   flags: 'write denyoom fast',
-  categories: '@write @hash @fast',
   since: '2.0.0',
   complexity: PER_FIELD,
 };

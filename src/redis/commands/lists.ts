@@ -23,7 +23,7 @@ import { ADDITION, ELEMENT_LISTING, ELEMENT_UPDATE, ONE_KEY_ON_LEADER } from './
 
 type Words = readonly [name: Buffer, key: Buffer, Buffer, Buffer, Buffer];
 
-const READS = { flags: 'readonly', keys: oneKey('RO access'), categories: '@read @list @slow' };
+const READS = { flags: 'readonly', keys: oneKey('RO access') };
 const SEARCH = 'O(N) for N elements before the match';
 
 export function listOf({ environment }: Call, collection: Collection): List {
@@ -57,7 +57,6 @@ function pushRow(name: string, end: ListEnd): Row {
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
     traits: { ...ADDITION, waiterEffect: creates ? 'adds' : 'any' },
-    categories: '@write @list @fast',
     syntax: 'key element [element ...]',
     summary: `${where} a list${creates ? '' : ' that exists'}.`,
     since: creates ? '1.0.0' : '2.2.0',
@@ -85,7 +84,6 @@ export const LIST_COMMANDS = commandGroup('list', [
     flags: 'readonly fast',
     keys: oneKey('RO'),
     traits: ONE_KEY_ON_LEADER,
-    categories: '@read @list @fast',
     syntax: 'key',
     summary: 'Returns the length of a list.',
     since: '1.0.0',
@@ -139,7 +137,6 @@ export const LIST_COMMANDS = commandGroup('list', [
     flags: 'write denyoom',
     keys: oneKey('RW update'),
     traits: ELEMENT_UPDATE,
-    categories: '@write @list @slow',
     syntax: 'key index element',
     summary: 'Replaces the element of a list at an index.',
     since: '1.0.0',
@@ -157,7 +154,6 @@ export const LIST_COMMANDS = commandGroup('list', [
     flags: 'write denyoom',
     keys: oneKey('RW insert'),
     traits: ONE_KEY_ON_LEADER,
-    categories: '@write @list @slow',
     syntax: 'key <BEFORE | AFTER> pivot element',
     summary: 'Inserts an element before or after another element of a list.',
     since: '2.2.0',
@@ -178,7 +174,6 @@ export const LIST_COMMANDS = commandGroup('list', [
     flags: 'write',
     keys: oneKey('RW delete'),
     traits: ELEMENT_UPDATE,
-    categories: '@write @list @slow',
     syntax: 'key count element',
     summary: 'Removes matching elements from a list.',
     since: '1.0.0',
@@ -198,7 +193,6 @@ export const LIST_COMMANDS = commandGroup('list', [
     flags: 'write',
     keys: oneKey('RW delete'),
     traits: ELEMENT_UPDATE,
-    categories: '@write @list @slow',
     syntax: 'key start stop',
     summary: 'Keeps only a range of the elements of a list.',
     since: '1.0.0',

@@ -31,14 +31,12 @@ const PER_MEMBER = 'O(log N) for each member';
 const READ = {
   flags: 'readonly fast',
   keys: oneKey('RO access'),
-  categories: '@read @set @fast',
   since: '1.0.0',
   complexity: PER_MEMBER,
 };
-const READ_MANY = { ...READ, flags: 'readonly', categories: '@read @set @slow' };
+const READ_MANY = { ...READ, flags: 'readonly' };
 const WRITE = {
   flags: 'write fast',
-  categories: '@write @set @fast',
   since: '1.0.0',
   complexity: PER_MEMBER,
 };
@@ -149,7 +147,6 @@ function operationRows(
       flags: 'write denyoom',
       keys: destinationAndKeys(name === 'sinter' ? 'RW update' : 'OW update'),
       traits: KEYS_ON_LEADER,
-      categories: '@write @set @slow',
       syntax: 'destination key [key ...]',
       summary: `Stores ${result}.`,
       run: onLeader(store),

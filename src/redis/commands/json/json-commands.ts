@@ -54,7 +54,6 @@ const READ = {
   flags: 'readonly',
   keys: oneKey('RO access'),
   traits: ONE_DOCUMENT,
-  categories: '@read @json @slow',
   syntax: 'key [path]',
   since: '1.0.0',
   complexity: 'O(N) for a document of N bytes',
@@ -63,7 +62,6 @@ const EDIT = {
   ...READ,
   flags: 'write',
   keys: oneKey('RW access update'),
-  categories: '@write @json @slow',
 };
 const GROWTH = { ...EDIT, flags: 'write denyoom' };
 const REMOVAL = { ...EDIT, keys: readingWithFilter(oneKey('RW delete')) };
@@ -252,7 +250,6 @@ export const JSON_COMMANDS = commandGroup('json', [
     categories: '@json @slow',
     summary: 'Inspects how a document is stored.',
     since: '1.0.0',
-    helpCategory: '@json',
     subcommands: [
       {
         ...READ,

@@ -42,7 +42,6 @@ const objectRow = (
   arity: 3,
   flags: 'readonly',
   keys: { ...oneKey('RO'), first: 2, last: 2 },
-  categories: '@keyspace @read @slow',
   tips: 'nondeterministic_output',
   syntax: 'key',
   async run(call: Call) {
@@ -85,7 +84,6 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
     name: 'object',
     summary: 'Inspects how a value is stored.',
     since: '2.2.3',
-    helpCategory: '@keyspace',
     subcommands: [
       objectRow(
         {
@@ -141,7 +139,6 @@ export const MEMORY_USAGE: Row = {
   flags: 'readonly',
   keys: { ...oneKey('RO'), first: 2, last: 2 },
   traits: { ...KEY_INSPECTION, order: 'plain-subcommand' },
-  categories: '@read @slow',
   since: '4.0.0',
   syntax: 'key [SAMPLES count]',
   summary: 'Estimates the size in bytes of one replica of a key.',

@@ -31,7 +31,6 @@ import type { Scripts } from './scripts.ts';
 import { checkScript } from './source-check.ts';
 
 const FLAGS = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
-export const SCRIPT_CATEGORIES = '@slow @scripting';
 const TOO_MANY_KEYS = error("ERR Number of keys can't be greater than number of args");
 const NEGATIVE_KEYS = error("ERR Number of keys can't be negative");
 const NO_CLUSTER = error("ERR Can not run script on cluster, 'no-cluster' flag is set.");
@@ -46,7 +45,6 @@ const BAD_COUNT = error('ERR Bad number of keys provided');
 
 const SCRIPT = {
   flags: FLAGS,
-  categories: SCRIPT_CATEGORIES,
   complexity: 'Depends on the script and the commands that it calls',
 };
 const FUNCTION = {

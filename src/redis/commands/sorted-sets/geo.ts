@@ -59,8 +59,7 @@ const AREA =
   `<BYRADIUS radius ${UNITS} | BYBOX width height ${UNITS} | ` +
   'BYPOLYGON count longitude latitude [longitude latitude ...]>';
 const SEARCH_COMPLEXITY = 'O(log(N) + M) for M members in and near the area';
-const READING = { flags: 'readonly', keys: oneKey('RO access'), categories: '@read @geo @slow' };
-const WRITING = { flags: 'write denyoom', categories: '@write @geo @slow' };
+const READING = { flags: 'readonly', keys: oneKey('RO access') };
 
 function radiusRows(name: string, form: 'position' | 'member'): Row[] {
   const firstOption = FIRST_OPTION[form];
@@ -82,7 +81,6 @@ function radiusRows(name: string, form: 'position' | 'member'): Row[] {
   return [
     {
       ...shared,
-      ...WRITING,
       name,
       flags: 'write denyoom movablekeys',
       since: '3.2.0',
@@ -107,9 +105,9 @@ function radiusRows(name: string, form: 'position' | 'member'): Row[] {
 
 export const GEO_COMMANDS = commandGroup('geo', [
   {
-    ...WRITING,
     name: 'geoadd',
     arity: -5,
+    flags: 'write denyoom',
     keys: oneKey('RW update'),
     traits: { ...ELEMENT_UPDATE, isMergeable: isUnconditional },
     syntax: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]',
@@ -170,9 +168,9 @@ export const GEO_COMMANDS = commandGroup('geo', [
     run: searchHandler('options', false),
   },
   {
-    ...WRITING,
     name: 'geosearchstore',
     arity: -8,
+    flags: 'write denyoom',
     keys: twoKeys('OW update', 'RO access'),
     traits: KEYS_ON_LEADER,
     syntax: `destination source ${AREA} ${ORDER} [STOREDIST]`,

@@ -21,23 +21,19 @@ export const PER_RANGE = 'O(log N + M) for M members';
 export const FAST_READ = {
   flags: 'readonly fast',
   keys: oneKey('RO access'),
-  categories: '@read @sortedset @fast',
   complexity: 'O(log N)',
 };
 export const SLOW_READ = {
   flags: 'readonly',
   keys: oneKey('RO access'),
-  categories: '@read @sortedset @slow',
   complexity: PER_RANGE,
 };
 export const FAST_WRITE = {
   flags: 'write fast',
-  categories: '@write @sortedset @fast',
   complexity: PER_MEMBER,
 };
 export const SLOW_WRITE = {
   flags: 'write',
-  categories: '@write @sortedset @slow',
   complexity: PER_MEMBER,
 };
 

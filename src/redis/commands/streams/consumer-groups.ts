@@ -124,7 +124,6 @@ function subcommand(
     flags: use === 'insert' ? 'write denyoom' : 'write',
     keys: { ...oneKey(`RW ${use}`), first: 2, last: 2 },
     traits: ONE_KEY_ON_LEADER,
-    categories: '@write @stream @slow',
     since: row.name === 'createconsumer' ? '6.2.0' : '5.0.0',
     run: onLeader(handler),
   };
@@ -212,7 +211,6 @@ export const GROUP_COMMANDS = commandGroup('stream', [
     summary: 'Manages the consumer groups of a stream.',
     since: '5.0.0',
     complexity: 'O(1)',
-    helpCategory: '@stream',
     subcommands: SUBCOMMANDS,
   },
 ]);

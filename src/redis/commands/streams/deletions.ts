@@ -68,7 +68,6 @@ function* deleteEntries(call: Call, keys: CollectionKeys, groupName?: Buffer): S
 
 const ROW = {
   flags: 'write fast',
-  categories: '@write @stream @fast',
   since: '8.2.0',
   complexity: 'O(log N) for each entry; with DELREF or ACKED, for each entry and group',
 } as const;

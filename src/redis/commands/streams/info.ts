@@ -151,7 +151,6 @@ function subcommand(
     flags: 'readonly',
     keys: { ...oneKey('RO access'), first: 2, last: 2 },
     traits: ONE_KEY_ON_LEADER,
-    categories: '@read @stream @slow',
     since: '5.0.0',
     complexity: 'O(log N) for each described item',
     run: onLeader((call, keys) => {
@@ -168,7 +167,6 @@ export const STREAM_INFO = commandGroup('stream', [
     summary: 'Describes a stream, its groups or their consumers.',
     since: '5.0.0',
     complexity: 'O(1)',
-    helpCategory: '@stream',
     subcommands: [
       subcommand(
         {

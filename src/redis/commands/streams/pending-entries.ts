@@ -358,14 +358,13 @@ function parseClaimCount(word: Buffer | undefined): number {
   return count < 1n || count > COUNT_MAX ? fail(message) : Math.min(Number(count), CLAIMED_MAX);
 }
 
-const WRITES = { flags: 'write fast', categories: '@write @stream @fast' };
 const PER_ENTRY = 'O(log N) for each entry';
 
 export const PENDING_COMMANDS = commandGroup('stream', [
   {
-    ...WRITES,
     name: 'xack',
     arity: -4,
+    flags: 'write fast',
     keys: oneKey('RW update'),
     traits: { ...ELEMENT_UPDATE, waiterEffect: 'none' },
     syntax: 'key group id [id ...]',
@@ -375,9 +374,9 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     run: onLeader(acknowledge),
   },
   {
-    ...WRITES,
     name: 'xnack',
     arity: -7,
+    flags: 'write fast',
     keys: oneKey('RW update'),
     traits: ONE_KEY_ON_LEADER,
     syntax: 'key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]',
@@ -392,7 +391,6 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     flags: 'readonly',
     keys: oneKey('RO access'),
     traits: ONE_KEY_ON_LEADER,
-    categories: '@read @stream @slow',
     tips: 'nondeterministic_output',
     syntax: 'key group [[IDLE min-idle-time] start end count [consumer]]',
     summary: 'Summarizes or lists the pending entries of a consumer group.',
@@ -401,9 +399,9 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     run: onLeader(listPending),
   },
   {
-    ...WRITES,
     name: 'xclaim',
     arity: -6,
+    flags: 'write fast',
     keys: oneKey('RW update'),
     traits: ONE_KEY_ON_LEADER,
     tips: 'nondeterministic_output',
@@ -416,9 +414,9 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     run: onLeader(claim),
   },
   {
-    ...WRITES,
     name: 'xautoclaim',
     arity: -6,
+    flags: 'write fast',
     keys: oneKey('RW delete'),
     traits: ONE_KEY_ON_LEADER,
     tips: 'nondeterministic_output',

@@ -302,7 +302,6 @@ export const STREAM_READS = commandGroup('stream', [
     flags: 'readonly blocking movablekeys',
     keys: streamKeys(1),
     traits: { ...BLOCKING, mayBlock: hasBlockOption },
-    categories: '@read @stream @slow @blocking',
     syntax: `[COUNT count] [BLOCK milliseconds] ${STREAMS_SYNTAX}`,
     summary: 'Returns the entries of streams that follow given ids, or waits for them.',
     since: '5.0.0',
@@ -320,7 +319,6 @@ export const STREAM_READS = commandGroup('stream', [
       unblocksOnDelete: true,
       waiterEffect: 'takes',
     },
-    categories: '@write @stream @slow @blocking',
     syntax:
       'GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] ' +
       STREAMS_SYNTAX,

@@ -165,7 +165,6 @@ export const BOUNDED_COUNTER_COMMANDS = commandGroup('string', [
     flags: 'write denyoom fast',
     keys: oneKey('RW access update'),
     traits: ADDITION,
-    categories: '@write @string @fast',
     syntax:
       'key [BYINT integer | BYFLOAT float] [LBOUND bound] [UBOUND bound] [SATURATE] ' +
       `[${EXPIRIES} | PERSIST] [ENX]`,

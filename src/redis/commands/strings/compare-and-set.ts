@@ -85,7 +85,6 @@ function deleteConditionally({ args }: Call, keys: CollectionKeys): Reply {
 
 const DELETES = {
   flags: 'write fast',
-  categories: '@write @string @fast',
 } as const;
 
 export const COMPARISON_COMMANDS = commandGroup('string', [
@@ -123,7 +122,6 @@ export const COMPARISON_COMMANDS = commandGroup('string', [
     flags: 'readonly fast',
     keys: oneKey('RO access'),
     traits: STRING_READ,
-    categories: '@read @string @fast',
     syntax: 'key',
     summary: 'Returns the XXH3 hash of a value, for the conditions IFDEQ and IFDNE.',
     since: '8.4.0',

@@ -12,7 +12,6 @@ import { INCREMENT } from '../trait-families.ts';
 const ROW = {
   flags: 'write denyoom fast',
   keys: oneKey('RW access update'),
-  categories: '@write @string @fast',
 } as const;
 
 function stepRow(name: string, increment: string, summary: string): Row {

@@ -26,7 +26,6 @@ export const MSETNX_COMMANDS = commandGroup('string', [
     keys: allKeys('OW insert', 2),
     // With one key it makes a request of its own, which bypasses the client queue.
     traits: { ...SELF_ROUTING, order: (args) => (args.length === 3 ? 'sequenced' : 'transaction') },
-    categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:agg_min',
     syntax: 'key value [key value ...]',
     summary: 'Sets keys atomically, but only if none of them exists.',
@@ -40,7 +39,6 @@ export const MSETNX_COMMANDS = commandGroup('string', [
     flags: 'write denyoom movablekeys',
     keys: { ...countedKeys(1, 'OW update'), step: 2 },
     traits: { ...KEYS_ON_LEADER, touchesKeys: false },
-    categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:all_succeeded',
     syntax: `numkeys key value [key value ...] [NX | XX] [${EXPIRIES} | KEEPTTL]`,
     summary: 'Sets keys atomically with one expiry, or only if none or all of them exist.',

@@ -55,12 +55,8 @@ const NOTHING_TO_SAVE = error(
 );
 
 const COMMON = { traits: KEYLESS_NO_SCRIPT, since: '6.0.0' };
-const open = rowsWith({ ...COMMON, flags: OPEN_FLAGS, categories: '@slow' });
-const admin = rowsWith({
-  ...COMMON,
-  flags: `admin ${OPEN_FLAGS}`,
-  categories: '@admin @slow @dangerous',
-});
+const open = rowsWith({ ...COMMON, flags: OPEN_FLAGS });
+const admin = rowsWith({ ...COMMON, flags: `admin ${OPEN_FLAGS}` });
 
 /** Returns the ACL commands. `index` must contain all commands by the time these run. */
 export function aclCommands(index: CommandIndex<ServerCommand>): ServerCommand[] {

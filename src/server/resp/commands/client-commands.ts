@@ -22,12 +22,8 @@ const SILENCE: Reply = { kind: 'silence' };
 const FLAGS = 'noscript loading stale';
 const NONDETERMINISTIC = 'nondeterministic_output';
 
-const open = rowsWith({ flags: FLAGS, categories: '@slow @connection', traits: CLIENT_STATE });
-const admin = rowsWith({
-  flags: `admin ${FLAGS}`,
-  categories: '@admin @slow @dangerous @connection',
-  traits: CLIENT_STATE,
-});
+const open = rowsWith({ flags: FLAGS, traits: CLIENT_STATE });
+const admin = rowsWith({ flags: `admin ${FLAGS}`, traits: CLIENT_STATE });
 
 const SUBCOMMANDS: readonly ServerRow[] = [
   open({
@@ -207,7 +203,6 @@ export const CLIENT_COMMANDS = serverCommands('connection', [
     traits: { ...CONTAINER.traits, managesClients: true, isOnSentinelPort: true },
     summary: 'Manages client connections.',
     since: '2.4.0',
-    helpCategory: '@connection',
     subcommands: SUBCOMMANDS,
   },
 ]);

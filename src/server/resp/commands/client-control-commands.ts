@@ -12,11 +12,7 @@ import { killClients, unblockClient } from './client-requests.ts';
 
 const NO_SUCH_CLIENT = error('ERR No such client');
 
-const control = rowsWith({
-  flags: 'admin noscript loading stale',
-  categories: '@admin @slow @dangerous @connection',
-  traits: CLIENT_STATE,
-});
+const control = rowsWith({ flags: 'admin noscript loading stale', traits: CLIENT_STATE });
 
 export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({

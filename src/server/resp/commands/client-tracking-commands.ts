@@ -15,7 +15,7 @@ import type { ClientCall, ServerRow } from '../../../redis/server-state/client-c
 import { rowsWith } from '../../../redis/server-state/client-call.ts';
 import type { Tracker } from '../../../redis/sessions/session.ts';
 
-const row = rowsWith({ flags: 'noscript loading stale', categories: '@slow @connection' });
+const row = rowsWith({ flags: 'noscript loading stale' });
 
 /**
  * Prefixes are limited because every key change is compared with every prefix, and each prefix with

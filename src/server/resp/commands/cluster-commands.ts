@@ -36,12 +36,7 @@ const SLOT_LISTING: RowTraits = {
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';
 
-const subcommandRow = rowsWith({
-  flags: 'stale',
-  categories: '@slow',
-  traits: KEYLESS,
-  since: '3.0.0',
-});
+const subcommandRow = rowsWith({ flags: 'stale', traits: KEYLESS, since: '3.0.0' });
 
 function replicasRow(name: string, since: string): ServerRow {
   return {
@@ -50,7 +45,6 @@ function replicasRow(name: string, since: string): ServerRow {
     flags: 'admin stale',
     keys: NO_KEYS,
     traits: KEYLESS,
-    categories: '@admin @slow @dangerous',
     tips: NONDETERMINISTIC,
     syntax: 'node-id',
     summary: 'Returns an empty list, because each node appears as a primary without replicas.',

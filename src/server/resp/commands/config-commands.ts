@@ -12,10 +12,7 @@ import { configParameters, setParameters } from '../../../redis/server-state/con
 
 const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
 
-const admin = rowsWith({
-  flags: 'admin noscript loading stale',
-  categories: '@admin @slow @dangerous',
-});
+const admin = rowsWith({ flags: 'admin noscript loading stale' });
 
 export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
   admin({

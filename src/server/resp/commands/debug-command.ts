@@ -157,7 +157,6 @@ export const DEBUG_COMMANDS = serverCommands('server', [
       crossesKeyspaces: true,
       showsAllKeyspaces: true,
     },
-    categories: '@admin @slow @dangerous',
     syntax: 'subcommand [argument ...]',
     summary: 'Supports tests; DEBUG HELP lists the subcommands.',
     since: '1.0.0',

@@ -23,17 +23,10 @@ import { MODULE_LIST } from './module-list.ts';
 const ALL_NODES = 'request_policy:all_nodes';
 const ALL_SHARDS = 'request_policy:all_shards';
 const SPECIAL_RESPONSE = 'response_policy:special';
-const ADMIN = { categories: '@admin @slow @dangerous' };
 
-const slowLog = rowsWith({
-  ...ADMIN,
-  flags: 'admin loading stale',
-  since: '2.2.12',
-  traits: KEYLESS,
-});
+const slowLog = rowsWith({ flags: 'admin loading stale', since: '2.2.12', traits: KEYLESS });
 const memory = rowsWith({
   flags: '',
-  categories: '@slow',
   tips: `nondeterministic_output ${ALL_SHARDS} ${SPECIAL_RESPONSE}`,
   since: '4.0.0',
   traits: KEYLESS,
@@ -198,7 +191,6 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
         flags: 'admin noscript',
         keys: NO_KEYS,
         traits: KEYLESS_NO_SCRIPT,
-        ...ADMIN,
         tips: 'nondeterministic_output_order',
         summary: 'Names search and JSON.',
         since: '4.0.0',
@@ -212,7 +204,6 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     flags: 'admin noscript loading stale',
     keys: NO_KEYS,
     traits: { ...KEYLESS_NO_SCRIPT, showsAllKeyspaces: true, needsConnection: true },
-    ...ADMIN,
     summary: 'Streams every client command that this machine receives, until the connection ends.',
     since: '1.0.0',
     run(call) {

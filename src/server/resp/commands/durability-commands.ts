@@ -37,7 +37,6 @@ function fileRow(
     ...row,
     flags: `admin noscript no_async_loading${row.name === 'save' ? ' no_multi' : ''}`,
     keys: NO_KEYS,
-    categories: '@admin @slow @dangerous',
     summary: `Always fails, because Kvorum makes no ${file}.`,
     since: '1.0.0',
     run: () => refusal,

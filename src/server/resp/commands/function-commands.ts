@@ -15,7 +15,6 @@ import {
   type Reply,
   simple,
 } from '../../../redis/commands/replies/reply.ts';
-import { SCRIPT_CATEGORIES } from '../../../redis/commands/scripts/eval.ts';
 import {
   checkTotalBytes,
   type Library,
@@ -42,15 +41,9 @@ const BAD_POLICY = error(
   'ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.',
 );
 
-const subcommandRow = rowsWith({
-  flags: 'noscript',
-  categories: SCRIPT_CATEGORIES,
-  since: '7.0.0',
-  traits: KEYLESS_NO_SCRIPT,
-});
+const subcommandRow = rowsWith({ flags: 'noscript', since: '7.0.0', traits: KEYLESS_NO_SCRIPT });
 const writeSubcommandRow = rowsWith({
   flags: 'write noscript',
-  categories: `@write ${SCRIPT_CATEGORIES}`,
   tips: 'request_policy:all_shards response_policy:all_succeeded',
   since: '7.0.0',
   traits: STANDALONE,
@@ -274,7 +267,6 @@ export const FUNCTION_COMMANDS = serverCommands('scripting', [
     summary: 'Manages the function libraries that the cluster stores.',
     since: '7.0.0',
     complexity: 'O(1)',
-    helpCategory: '@scripting',
     subcommands: SUBCOMMANDS.map((row) => ({
       ...row,
       run: withErrorReplies(row.run as Handler<ClientCall>),

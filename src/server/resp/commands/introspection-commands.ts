@@ -39,7 +39,7 @@ export function introspectionCommands(index: CommandIndex<ServerCommand>): Serve
       run({ server }) {
         return index.commands.map((each) => commandInfo(each, server.redirect));
       },
-      helpCategory: '@connection',
+      helpCategories: '@slow @connection',
       subcommands: subcommandRows(index),
     }),
   ]);

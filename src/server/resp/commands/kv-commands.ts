@@ -69,7 +69,6 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     flags: 'readonly fast',
     keys: oneKey('RO access'),
     traits: { ...VERSIONED, redisEquivalent: 'get', fastPath: 'versioned-read' },
-    categories: '@read @fast',
     syntax: 'key [R answers | level] [AFTER context]',
     summary: 'Returns all values of a key, and the context with which to replace them.',
     since: '0.1.0',
@@ -98,7 +97,6 @@ export const KV_COMMANDS = serverCommands('kvorum', [
       redisEquivalent: 'set',
       fastPath: 'versioned-write',
     },
-    categories: '@write @slow',
     syntax:
       'key value [CONTEXT context] [IF absent | present | unchanged] [W copies | level] ' +
       '[TTL milliseconds | PXAT unix-time-milliseconds]',
@@ -123,7 +121,6 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     flags: 'write',
     keys: oneKey('RW delete'),
     traits: { ...VERSIONED, order: 'conditional', redisEquivalent: 'del' },
-    categories: '@write @slow',
     syntax: 'key [CONTEXT context] [IF present | unchanged] [W copies | level]',
     summary: 'Deletes the versions of a key that the writer has seen.',
     since: '0.1.0',
@@ -139,7 +136,6 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     flags: 'readonly',
     keys: oneKey('RO access'),
     traits: { ...VERSIONED, redisEquivalent: 'get' },
-    categories: '@read @slow',
     syntax: 'key',
     summary: 'Shows the state of a key on each replica and explains the result of a read.',
     since: '0.1.0',

@@ -18,7 +18,6 @@ const MORE_DETAIL =
 
 const latency = rowsWith({
   flags: 'admin noscript loading stale',
-  categories: '@admin @slow @dangerous',
   tips: `nondeterministic_output ${ALL_NODES} response_policy:special`,
   since: '2.8.13',
   traits: KEYLESS_NO_SCRIPT,

@@ -57,7 +57,6 @@ const LISTENING_FLAGS = 'pubsub noscript loading stale';
 const AWAITING_SLOW_NODES = { budgetMs: 5_000 };
 /** Number of names per part of a long reply. */
 const PIECE_NAMES = 10_000;
-const CATEGORIES = '@pubsub @slow';
 const PER_NAME = 'O(N) for N names';
 
 interface SubscriptionKind {
@@ -88,7 +87,6 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
     flags: 'pubsub loading stale fast',
     keys: NO_KEYS,
     traits: { ...MESSAGE, publishesTo: 'channels' },
-    categories: '@pubsub @fast',
     syntax: 'channel message',
     summary: 'Sends a message to all subscribers of a channel, on every node.',
     since: '2.0.0',
@@ -101,7 +99,6 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
     flags: 'pubsub loading stale fast',
     keys: oneKey('not_key'),
     traits: { ...MESSAGE, publishesTo: 'shardChannels' },
-    categories: '@pubsub @fast',
     syntax: 'shardchannel message',
     summary: 'Sends a message to all subscribers of a sharded channel.',
     since: '7.0.0',
@@ -122,7 +119,6 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
         flags: 'pubsub loading stale',
         keys: NO_KEYS,
         traits: KEYLESS,
-        categories: CATEGORIES,
         summary: 'Counts the patterns that have a subscriber.',
         since: '2.8.0',
         run: async (call) => (await namesOf(call, 'patterns')).length,
@@ -137,7 +133,7 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
 function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind): ServerRow[] {
   const keys = scope === 'shardChannels' ? allKeys('not_key') : NO_KEYS;
   const isOnSentinelPort = scope !== 'shardChannels';
-  const common = { flags: LISTENING_FLAGS, keys, categories: CATEGORIES, since };
+  const common = { flags: LISTENING_FLAGS, keys, since };
   const subscribeName = `${name}subscribe`;
   const unsubscribeName = `${name}unsubscribe`;
   return [
@@ -221,7 +217,6 @@ function namesRow(name: string, scope: Scope, since: string): ServerRow {
     flags: 'pubsub loading stale',
     keys: NO_KEYS,
     traits: KEYLESS,
-    categories: CATEGORIES,
     syntax: '[pattern]',
     summary: 'Lists the channels that have a subscriber.',
     since,
@@ -250,7 +245,6 @@ function countsRow(name: string, scope: Scope, since: string): ServerRow {
     flags: 'pubsub loading stale',
     keys: NO_KEYS,
     traits: { ...KEYLESS, argumentsMax: MANY_ARGUMENTS_MAX, carriesData: true },
-    categories: CATEGORIES,
     syntax: '[channel [channel ...]]',
     summary: 'Counts the subscribers of each channel.',
     since,

@@ -2,7 +2,7 @@
 
 import { CONTAINER } from '../../../redis/commands/command.ts';
 import { error, OK } from '../../../redis/commands/replies/reply.ts';
-import { addScript, SCRIPT_CATEGORIES } from '../../../redis/commands/scripts/eval.ts';
+import { addScript } from '../../../redis/commands/scripts/eval.ts';
 import { isSha, scriptOf } from '../../../redis/commands/scripts/script-cache.ts';
 import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
 import {
@@ -19,11 +19,7 @@ import {
 
 export const NOT_BUSY = error('NOTBUSY No scripts in execution right now.');
 
-const subcommandRow = rowsWith({
-  flags: 'noscript',
-  categories: SCRIPT_CATEGORIES,
-  since: '2.6.0',
-});
+const subcommandRow = rowsWith({ flags: 'noscript', since: '2.6.0' });
 
 const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
@@ -119,7 +115,6 @@ export const SCRIPT_COMMANDS = serverCommands('scripting', [
     summary: 'Manages the script cache.',
     since: '2.6.0',
     complexity: 'O(1)',
-    helpCategory: '@scripting',
     subcommands: SUBCOMMANDS,
   },
 ]);

@@ -23,7 +23,6 @@ import {
 } from '../../../redis/sessions/open-transaction.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';
-const CATEGORIES = '@fast @transaction';
 const WATCHED_MAX = 100_000;
 /** The reads of this many watched keys share a round trip, unless the node is busy. */
 const CONCURRENT_READS_MAX = 32;
@@ -55,7 +54,6 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
       maySelect: true,
       crossesKeyspaces: true,
     },
-    categories: '@slow @transaction',
     summary: 'Executes the queued commands atomically.',
     since: '1.2.0',
     run: exec,
@@ -66,7 +64,6 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     flags: FLAGS,
     keys: NO_KEYS,
     traits: { ...NEVER_QUEUED, order: 'transaction', transactionStep: 'begin' },
-    categories: CATEGORIES,
     summary: 'Starts a transaction: later commands are queued until EXEC.',
     since: '1.2.0',
     run({ server, session }) {
@@ -81,7 +78,6 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     flags: FLAGS,
     keys: NO_KEYS,
     traits: { ...NEVER_QUEUED, transactionStep: 'abort' },
-    categories: CATEGORIES,
     summary: 'Discards the queued commands and ends the transaction.',
     since: '2.0.0',
     run({ session }) {
@@ -96,7 +92,6 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     flags: FLAGS,
     keys: allKeys('RO'),
     traits: { ...NEVER_QUEUED, order: 'exclusive', argumentsMax: MANY_ARGUMENTS_MAX },
-    categories: CATEGORIES,
     syntax: 'key [key ...]',
     summary: 'Makes the next EXEC abort if one of these keys has changed by then.',
     since: '2.2.0',
@@ -109,7 +104,6 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     flags: FLAGS,
     keys: NO_KEYS,
     traits: { ...KEYLESS_NO_SCRIPT, order: 'barrier' },
-    categories: CATEGORIES,
     summary: 'Stops watching all keys.',
     since: '2.2.0',
     run({ session }) {

@@ -64,6 +64,7 @@ export const AGGREGATE_ROWS: readonly ServerRow[] = [
     summary: 'The commands on the cursors of FT.AGGREGATE.',
     since: '8.0.0',
     complexity: 'O(1)',
+    helpCategories: '@slow',
     subcommands: [
       toServerRow({
         ...INDEX_READ,

@@ -39,16 +39,8 @@ export const INDEX_CHANGE: RowTraits = {
 };
 
 /** The fields that the commands on indexes share. */
-export const INDEX_READ = {
-  flags: 'readonly',
-  traits: INDEX_USE,
-  categories: '@read @slow @search',
-};
-export const INDEX_WRITE = {
-  flags: 'write',
-  traits: INDEX_CHANGE,
-  categories: '@write @slow @search',
-};
+export const INDEX_READ = { flags: 'readonly', traits: INDEX_USE };
+export const INDEX_WRITE = { flags: 'write', traits: INDEX_CHANGE };
 
 type SearchHandler = (call: ClientCall, search: SearchIndexes) => Promise<Reply>;
 export type SearchRow = Omit<ServerRow, 'keys' | 'run' | 'since'> & { readonly run: SearchHandler };
