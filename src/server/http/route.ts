@@ -149,16 +149,22 @@ export const ProblemResponse = Type.Object(
   { $id: 'Problem', description: 'What went wrong, and what to do about it.' },
 );
 
-/** Declares a route. `endpoint` is its method and its path. */
+/**
+ * Declares a route. `endpoint` is its method and its path. A path with `:keyspace` implies
+ * KeyspaceParams and the problem NO_KEYSPACE.
+ */
 export function route<Params, Query, Body, Response extends BodySchema>(
   endpoint: `${'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'} /${string}`,
   spec: RouteSpec<Params, Query, Body, Response>,
 ): Route {
   const [method = '', url = ''] = endpoint.split(' ');
-  const { id: operationId, summary, description, params, query: querystring, headers, body } = spec;
+  const hasKeyspace = url.includes('/:keyspace');
+  const { id: operationId, summary, description, query: querystring, headers, body } = spec;
+  const params = spec.params ?? (hasKeyspace ? KeyspaceParams : undefined);
   const { status = 200, right, isLogged, bodyLimit, errorHandler, problems = {} } = spec;
   const described = { operationId, summary, description, params, querystring, headers, body };
-  const response = problems === 'none' ? {} : describeProblems(problems);
+  const implied: Problems = hasKeyspace ? NO_KEYSPACE : {};
+  const response = problems === 'none' ? {} : describeProblems({ ...implied, ...problems });
   for (const [code, each] of Object.entries({ [status]: spec.returns, ...spec.alsoReturns })) {
     const [description, body, headers] = each;
     response[code] = withoutUndefined({ description, headers, ...body });

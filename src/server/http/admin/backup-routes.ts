@@ -15,7 +15,7 @@ import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts
 import { RestoreResponse } from '../../api/maintenance.ts';
 import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import { badRequest } from '../problem.ts';
-import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
+import { BYTES, route } from '../route.ts';
 
 /**
  * Maximum request body size. A portion holds 1 MiB plus one more object, which may have many
@@ -43,10 +43,8 @@ export const BACKUP_ROUTES = [
     id: 'getSlotDigests',
     summary: 'Get slot digests, which show whether a slot has changed',
     description: '8 bytes for each slot: 0 if it is empty, all ones if its replicas differ.',
-    params: KeyspaceParams,
     query: Type.Object({ partial }),
     returns: ['131,072 bytes.', BYTES, { ...TIME_HEADER, ...UNSEEN_HEADER }],
-    problems: NO_KEYSPACE,
     async run({ node, keyspace, query, reply }) {
       const survey = await node.backup.survey(keyspace.number, { isPartial: query.partial });
       const { digests, time, unseenDataCenters } = survey;
@@ -60,10 +58,8 @@ export const BACKUP_ROUTES = [
     id: 'getCopies',
     summary: 'Get all keys of the given slots with their siblings, one portion at a time',
     isLogged: true,
-    params: KeyspaceParams,
     query: exactObject({ ...PORTION_QUERY, partial }),
     returns: ['A portion.', BYTES, NEXT_HEADER],
-    problems: NO_KEYSPACE,
     async run({ node, keyspace: { number: keyspace }, query, reply }) {
       return sendPortion(
         reply,
@@ -79,10 +75,8 @@ export const BACKUP_ROUTES = [
     summary: 'Get the pages of a large collection, one chunk at a time',
     description: 'An empty body means that the collection must be read again from its beginning.',
     isLogged: true,
-    params: KeyspaceParams,
     query: exactObject(CHUNK_QUERY),
     returns: ['A chunk.', BYTES, NEXT_HEADER],
-    problems: NO_KEYSPACE,
     run: ({ node, keyspace, query, reply }) =>
       sendChunk(reply, query.from, (cursor) => node.backup.chunk(keyspace.number, cursor)),
   }),
@@ -90,7 +84,6 @@ export const BACKUP_ROUTES = [
     id: 'restoreCopies',
     summary: 'Restore keys from a backup',
     description: 'The body is one portion of a backup. The request is safe to retry.',
-    params: KeyspaceParams,
     query: exactObject({
       extent: Type.Enum([...RESTORE_EXTENTS], {
         description:
@@ -104,7 +97,7 @@ export const BACKUP_ROUTES = [
     body: BYTES,
     bodyLimit: BODY_BYTES_MAX,
     returns: ['Key counts.', RestoreResponse],
-    problems: { ...NO_KEYSPACE, 403: 'The request came from a web page.' },
+    problems: { 403: 'The request came from a web page.' },
     async run({ node, keyspace, query, bytes }) {
       const { dryRun, extent, match: pattern, time } = query;
       const match = pattern === undefined ? undefined : parseClientGlob(Buffer.from(pattern));

@@ -17,7 +17,7 @@ import { boolean, exactObject, type Json, optional, text } from '../../api/schem
 import type { KeyspaceFormat, Options } from '../keyspace-format.ts';
 import type { NodeView } from '../node-view.ts';
 import { requireDecided } from '../problem.ts';
-import { KeyspaceParams, NO_KEYSPACE, type Route, route } from '../route.ts';
+import { KeyspaceParams, type Route, route } from '../route.ts';
 
 const FAILURES = {
   403: 'The user does not have permission, or the request came from a web page.',
@@ -60,7 +60,6 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
       right: 'info',
       params: KeyspaceParams,
       returns: ['The keyspace.', ReportResponse],
-      problems: NO_KEYSPACE,
       async run({ node, params }) {
         await node.members.surveyProgress();
         const reports = node.keyspaceChanges.report();
@@ -97,7 +96,7 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
       query: ChangeQuery,
       body: exactObject({ name: optional(Name), ...options }),
       returns: ['The change is decided, unless it was a dry run.', ChangeResponse],
-      problems: { ...FAILURES, ...NO_KEYSPACE },
+      problems: FAILURES,
       async run({ view, node, body, params, query }) {
         const change = await node.keyspaceChanges.alter(
           params.keyspace,
@@ -117,7 +116,7 @@ const DROP_ROUTE = route('DELETE /v1/keyspaces/:keyspace', {
   params: KeyspaceParams,
   query: exactObject({ dryRun, confirm: optional(text('The name of the keyspace.')) }),
   returns: ['The keyspace is dropped, unless it was a dry run.', DropResponse],
-  problems: { ...FAILURES, ...NO_KEYSPACE },
+  problems: FAILURES,
   async run({ view, node: { keyspaceChanges }, params, query }) {
     const { name, number, database = number } = keyspaceChanges.findDroppable(params.keyspace);
     const keys = await view.store.countKeys(number).catch((error) => {

@@ -11,7 +11,7 @@ import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
 import { BatchResponse, LoadResponse } from '../../api/loads.ts';
 import { exactObject, optional } from '../../api/schema.ts';
 import { badRequest } from '../problem.ts';
-import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
+import { BYTES, KeyspaceParams, route } from '../route.ts';
 import { accountOf, recordDenial } from '../route-rights.ts';
 
 const LoadParams = Type.Object({
@@ -26,9 +26,7 @@ export const LOAD_ROUTES = [
     summary: 'Begin to load keys as tables',
     description: 'A load needs @admin, or RESTORE on all keys of the keyspace.',
     right: 'load',
-    params: KeyspaceParams,
     returns: ['The load, or why it cannot begin.', LoadResponse],
-    problems: NO_KEYSPACE,
     async run({ node, keyspace, request }) {
       const begun = await node.loads.begin(keyspace.number);
       if ('refusal' in begun) return begun;
@@ -48,7 +46,7 @@ export const LOAD_ROUTES = [
       ),
     }),
     returns: ['The load is alive.', Type.Object({})],
-    problems: { ...NO_KEYSPACE, ...NO_ROOM },
+    problems: NO_ROOM,
     async run({ node, keyspace, params, query }) {
       await node.loads.renew(keyspace.number, params.time);
       if (query.bytes !== undefined) await node.loads.checkRoom(keyspace.number, query.bytes);
@@ -66,7 +64,7 @@ export const LOAD_ROUTES = [
     bodyLimit: BATCH_BYTES_MAX,
     readsBody: true,
     returns: ['The keys are durable.', BatchResponse],
-    problems: { ...NO_KEYSPACE, ...NO_ROOM },
+    problems: NO_ROOM,
     async run({ node, keyspace, params, reply, request, shared, view }) {
       const account = accountOf(request);
       const { access, settings } = view.resp.info;
@@ -101,7 +99,6 @@ export const LOAD_ROUTES = [
     isLogged: false,
     params: LoadParams,
     returns: ['The load has ended.', Type.Object({})],
-    problems: NO_KEYSPACE,
     async run({ node, keyspace, params }) {
       await node.loads.end(keyspace.number, params.time);
       return {};

@@ -154,7 +154,7 @@ export const MEMBER_ROUTES = [
     body: PartitionBody,
     status: 202,
     returns: ['The mode is chosen, and slots migrate if they have to.', TopologyResponse],
-    problems: { ...FAILURES, ...NO_KEYSPACE },
+    problems: FAILURES,
     run: ({ node, params, query, body }) =>
       reportChange(
         node,

@@ -8,7 +8,7 @@ import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { RepairResponse, SyncResponse } from '../../api/maintenance.ts';
 import { exactObject, optional, text } from '../../api/schema.ts';
 import { badRequest, Problem } from '../problem.ts';
-import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
+import { NO_KEYSPACE, route } from '../route.ts';
 
 export const REPAIR_ROUTES = [
   route('POST /v1/repairs', {
@@ -50,9 +50,7 @@ export const REPAIR_ROUTES = [
   route('GET /v1/keyspaces/:keyspace/sync', {
     id: 'getSync',
     summary: 'Get the time at which the slots of this node were last in sync on all replicas',
-    params: KeyspaceParams,
     returns: ['Every slot of this node.', SyncResponse],
-    problems: NO_KEYSPACE,
     run: ({ node, keyspace }) => ({ slots: node.repairScheduler.syncedSlots(keyspace.number) }),
   }),
 ];

@@ -11,7 +11,7 @@ import {
   UnfinishedRestoresResponse,
 } from '../../api/loads.ts';
 import { exactObject, text } from '../../api/schema.ts';
-import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
+import { NO_KEYSPACE, route } from '../route.ts';
 
 export const RESTORE_ROUTES = [
   route('GET /v1/restores', {
@@ -31,9 +31,7 @@ export const RESTORE_ROUTES = [
     id: 'surveyRestore',
     summary: 'Find the slots in which keys may have been deleted since a restore began',
     description: 'The result stays valid only during a load, which makes purges wait.',
-    params: KeyspaceParams,
     returns: ['The slots.', RestoreSurveyResponse],
-    problems: NO_KEYSPACE,
     async run({ node, keyspace }) {
       const { dated, doubtful, time } = await node.loads.restores.survey(keyspace.number);
       const encode = (slots: SlotSet) => slots.toBits().toString('base64');

@@ -11,7 +11,7 @@ import { withLocations } from '../../reports/backup-history.ts';
 import { badRequest, Problem } from '../problem.ts';
 import { onResponseFinished } from '../request-memory.ts';
 import { sendPieces } from '../response-body.ts';
-import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
+import { route } from '../route.ts';
 import { accountOf, recordDenial } from '../route-rights.ts';
 import { formatChanges } from './change-lines.ts';
 import {
@@ -42,12 +42,10 @@ export const FEED_ROUTES = [
       'follow. The last line has the next `cursor`; without it, repeat the request.',
     right: 'scan',
     followsSwaps: true,
-    params: KeyspaceParams,
     body: ChangesRequest,
     bodyLimit: BODY_BYTES_MAX,
     returns: ['JSON lines.', { content: { [LINES_TYPE]: { schema: text() } } }],
     problems: {
-      ...NO_KEYSPACE,
       403: 'The user lacks a right, such as the read command for the type of the next key.',
       410: 'The cursor has expired. Start without a cursor.',
     },

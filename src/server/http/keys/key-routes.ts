@@ -46,7 +46,7 @@ import {
   wrongType,
 } from '../problem.ts';
 import { JSON_TYPE, type ResponseBody, sendPieces } from '../response-body.ts';
-import { BYTES, type Call, NO_KEYSPACE, route } from '../route.ts';
+import { BYTES, type Call, route } from '../route.ts';
 import {
   headerOf,
   type KeyAddress,
@@ -136,7 +136,6 @@ export const KEY_ROUTES = [
     returns: ['Written, whether or not the key existed.', Type.Null(), KEY_HEADERS],
     problems: {
       ...WRITE_FAILURES,
-      ...NO_KEYSPACE,
       413: 'The value is larger than 16 MiB, or the object exceeds the limit of the keyspace.',
     },
     run(call) {
@@ -169,7 +168,7 @@ export const KEY_ROUTES = [
     params: KeyParams,
     query: ExplainQuery,
     returns: ['The explanation, even if the key does not exist.', ExplanationResponse],
-    problems: { ...NO_KEYSPACE, 414: FAILURES[414] },
+    problems: { 414: FAILURES[414] },
     isVerbatim: true,
     run(call) {
       const { keyspace, key } = parseKeyAddress(call);

@@ -22,7 +22,7 @@ import {
   type SharedResources,
   sendPieces,
 } from '../response-body.ts';
-import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
+import { route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
 
 /** The fields of a KeyPosition: the slot, eight unused digits, and perhaps a key in base64url. */
@@ -52,19 +52,15 @@ export const LIST_ROUTES = [
     id: 'countKeys',
     summary: 'Count the keys of a keyspace',
     right: 'dbsize',
-    params: KeyspaceParams,
     returns: ['The cluster-wide count.', CountResponse],
-    problems: NO_KEYSPACE,
     run: async ({ view, keyspace }) => ({ keys: await view.store.countKeys(keyspace.number) }),
   }),
   route('GET /v1/keyspaces/:keyspace/keys', {
     id: 'listKeys',
     summary: 'List the keys of a keyspace, one page at a time',
     right: 'scan',
-    params: KeyspaceParams,
     query: ListQuery,
     returns: ['A page of keys.', KeysResponse],
-    problems: NO_KEYSPACE,
     async run({ view: { store }, keyspace, query, request, reply, shared }) {
       const { count = PAGE_KEYS, slot, match, cursor } = query;
       const pattern = match === undefined ? undefined : Buffer.from(match);
