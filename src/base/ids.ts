@@ -30,6 +30,19 @@ export type Address = string & { readonly brand: 'Address' };
 
 export const SLOT_COUNT = 16_384;
 
+/** Returns a slot of a keyspace as one number, which sorts by the keyspace first. */
+export function toSlotIndex(at: {
+  readonly keyspace: KeyspaceNumber;
+  readonly slot: Slot;
+}): number {
+  return at.keyspace * SLOT_COUNT + at.slot;
+}
+
+export function fromSlotIndex(index: number): { keyspace: KeyspaceNumber; slot: Slot } {
+  const keyspace = Math.floor(index / SLOT_COUNT) as KeyspaceNumber;
+  return { keyspace, slot: (index % SLOT_COUNT) as Slot };
+}
+
 /** The range of all slots, with both ends inclusive. */
 export const ALL_SLOTS = { fromSlot: 0 as Slot, toSlot: (SLOT_COUNT - 1) as Slot } as const;
 

@@ -13,7 +13,7 @@
 // erased under a watermark that is not durable.
 
 import { assert } from '../../../base/assert.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { type KeyspaceNumber, type Slot, toSlotIndex } from '../../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { covers } from '../../causality/version-vector.ts';
@@ -161,7 +161,7 @@ export class PurgeMember {
     return slots.filter((at) => {
       if (damaged?.has(at.slot) || rebuild.isRebuilding(at) || this.isBusy(at)) return false;
       if (undecided.has(at.slot)) return false;
-      const purge = this.#purges.get(numberOf(at));
+      const purge = this.#purges.get(toSlotIndex(at));
       return purge === undefined || purge.leader === leader || purge.untilMs <= nowMs;
     });
   }
@@ -189,9 +189,9 @@ export class PurgeMember {
   #enter(purge: OpenPurge): void {
     const replaced = new Set<OpenPurge>();
     for (const at of purge.slots) {
-      const before = this.#purges.get(numberOf(at));
+      const before = this.#purges.get(toSlotIndex(at));
       if (before !== undefined) replaced.add(before);
-      this.#purges.set(numberOf(at), purge);
+      this.#purges.set(toSlotIndex(at), purge);
     }
     for (const before of replaced) this.#end(before);
     if (purge.slots.length > 0) this.#byToken.set(purge.token, purge);
@@ -200,14 +200,14 @@ export class PurgeMember {
   /** Ends a purge, and returns the slots that were still in it. */
   #end(purge: OpenPurge): Set<Slot> {
     this.#byToken.delete(purge.token);
-    const held = purge.slots.filter((at) => this.#purges.get(numberOf(at)) === purge);
-    for (const at of held) this.#purges.delete(numberOf(at));
+    const held = purge.slots.filter((at) => this.#purges.get(toSlotIndex(at)) === purge);
+    for (const at of held) this.#purges.delete(toSlotIndex(at));
     return new Set(held.map(({ slot }) => slot));
   }
 
   /** Whether this node is still raising the watermark or erasing keys for the slot's last purge. */
   isBusy(at: SlotAt): boolean {
-    return this.#busy.has(numberOf(at));
+    return this.#busy.has(toSlotIndex(at));
   }
 
   /**
@@ -215,12 +215,12 @@ export class PurgeMember {
    * purge.
    */
   isInPurge(at: SlotAt, nowMs: number): boolean {
-    return (this.#purges.get(numberOf(at))?.untilMs ?? 0) > nowMs;
+    return (this.#purges.get(toSlotIndex(at))?.untilMs ?? 0) > nowMs;
   }
 
   /** Resolves when this node has finished erasing keys for the last purges of these slots. */
   whenErased(keyspace: KeyspaceNumber, slots: readonly SlotWatermark[]): Promise<unknown> {
-    const work = slots.map(({ slot }) => this.#busy.get(numberOf({ keyspace, slot })));
+    const work = slots.map(({ slot }) => this.#busy.get(toSlotIndex({ keyspace, slot })));
     return Promise.all(new Set(work));
   }
 
@@ -232,7 +232,7 @@ export class PurgeMember {
 
   /** Ends this node's part in a purge of the slot, because its data has been dropped. */
   leave(at: SlotAt): void {
-    this.#purges.delete(numberOf(at));
+    this.#purges.delete(toSlotIndex(at));
   }
 
   /**
@@ -262,9 +262,9 @@ export class PurgeMember {
     const work = raising
       .then(erase, () => undefined)
       .finally(() => {
-        for (const at of raised) this.#busy.delete(numberOf(at));
+        for (const at of raised) this.#busy.delete(toSlotIndex(at));
       });
-    for (const at of raised) this.#busy.set(numberOf(at), work);
+    for (const at of raised) this.#busy.set(toSlotIndex(at), work);
     await raising;
     this.counters.watermarksRaised += slots.length;
     return { kind: 'raised' };
@@ -274,8 +274,4 @@ export class PurgeMember {
 function refused(why: string): Reply {
   const fix = 'No action is needed: another purge will follow.';
   return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
-}
-
-function numberOf({ keyspace, slot }: SlotAt): number {
-  return keyspace * SLOT_COUNT + slot;
 }

@@ -15,7 +15,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { sleep, type Timer } from '../../../base/host/host.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { fromSlotIndex, SLOT_COUNT, type Slot, toSlotIndex } from '../../../base/ids.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
@@ -64,14 +64,14 @@ interface Suspect extends SlotAt {
 export class Sweeper implements PageListener {
   readonly #context: ReplicationContext;
   readonly #submit: RunOnPages;
-  /** The time of the next walk in milliseconds since 1970, by numberOf() a slot. */
+  /** The time of the next walk in milliseconds since 1970, by slot index. */
   readonly #dueMs = new Map<number, number>();
   readonly #suspects = new Map<string, Suspect>();
   /** The examinations in progress, by nameOf() a collection. */
   readonly #examinations = new Map<string, 'due' | 'begun'>();
-  /** The slots whose walks have not begun, by numberOf(). */
+  /** The slots whose walks have not begun, by slot index. */
   readonly #waitingWalks = new Map<number, SlotAt>();
-  /** The numberOf() of each slot that is being walked. */
+  /** The index of each slot that is being walked. */
   readonly #runningWalks = new Set<number>();
   #workers = 0;
   /** Number of steps that have freed pages. */
@@ -115,7 +115,7 @@ export class Sweeper implements PageListener {
 
   notePage(at: SlotAt, anchorOf: CollectionId | undefined): void {
     if (anchorOf !== undefined) this.#suspect(at, anchorOf);
-    else if (!this.#dueMs.has(numberOf(at))) this.#walkLater(at);
+    else if (!this.#dueMs.has(toSlotIndex(at))) this.#walkLater(at);
   }
 
   #suspect({ keyspace, slot }: SlotAt, id: CollectionId): void {
@@ -277,7 +277,7 @@ export class Sweeper implements PageListener {
   }
 
   #walkAt(at: SlotAt, dueMs: number): void {
-    const number = numberOf(at);
+    const number = toSlotIndex(at);
     this.#dueMs.set(number, Math.min(dueMs, this.#dueMs.get(number) ?? dueMs));
     this.#tickLater();
   }
@@ -292,8 +292,7 @@ export class Sweeper implements PageListener {
     const erasableMs = this.#context.view.erasableMs();
     for (const [number, dueMs] of this.#dueMs) {
       if (dueMs > erasableMs || this.#runningWalks.has(number)) continue;
-      const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
-      const at = { keyspace, slot: (number % SLOT_COUNT) as Slot };
+      const at = fromSlotIndex(number);
       if (this.#isResponsible(at)) this.#waitingWalks.set(number, at);
       else this.#dueMs.set(number, erasableMs + WALK_AFTER_MS);
     }
@@ -335,9 +334,5 @@ export class Sweeper implements PageListener {
 }
 
 function nameOf(suspect: Suspect): string {
-  return `${numberOf(suspect)}:${suspect.id}`;
-}
-
-function numberOf({ keyspace, slot }: SlotAt): number {
-  return keyspace * SLOT_COUNT + slot;
+  return `${toSlotIndex(suspect)}:${suspect.id}`;
 }

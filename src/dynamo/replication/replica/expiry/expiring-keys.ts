@@ -15,7 +15,13 @@ import { assert } from '../../../../base/assert.ts';
 import { ByteReader } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import type { Timer } from '../../../../base/host/host.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import {
+  fromSlotIndex,
+  type KeyspaceNumber,
+  SLOT_COUNT,
+  type Slot,
+  toSlotIndex,
+} from '../../../../base/ids.ts';
 import type { SlotSet } from '../../../../base/slot-set.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
 import { readVersion } from '../../../causality/object-format.ts';
@@ -82,7 +88,7 @@ export class ExpiringKeys {
     this.ended = new ExpiryNotifier(context, dead);
     this.#context = context;
     this.#dead = dead;
-    this.#uncounted = new Set([...dead.all()].map(numberOf));
+    this.#uncounted = new Set([...dead.all()].map(toSlotIndex));
     this.#expiredUntilMs = context.view.wallMs();
   }
 
@@ -98,7 +104,7 @@ export class ExpiringKeys {
     const oldBucket = expiryBucketOf(before);
     const newBucket = expiryBucketOf(after);
     if (oldBucket === newBucket) return;
-    if (this.#uncounted.has(numberOf(at)) && this.#leaveToCount(at, newBucket)) return;
+    if (this.#uncounted.has(toSlotIndex(at)) && this.#leaveToCount(at, newBucket)) return;
     const group = this.#groupOf(at);
     if (group === undefined) return;
     if (oldBucket !== NO_BUCKET) {
@@ -114,8 +120,8 @@ export class ExpiringKeys {
   /** Counts the keys of a slot that have arrived in a table, which are given by their buckets. */
   noteTable(at: SlotAt, buckets: readonly number[]): void {
     // A portion that is being read may or may not include the table.
-    if (this.#counting?.number === numberOf(at)) this.recount(at.keyspace);
-    if (this.#uncounted.has(numberOf(at))) return;
+    if (this.#counting?.number === toSlotIndex(at)) this.recount(at.keyspace);
+    if (this.#uncounted.has(toSlotIndex(at))) return;
     const group = this.#groupOf(at);
     if (group === undefined) return;
     for (const bucket of buckets) add(group, bucket, 1);
@@ -124,7 +130,7 @@ export class ExpiringKeys {
 
   /** Leaves a change in an uncounted slot to the count. Returns false if the key is counted. */
   #leaveToCount(at: KeyAt | KeySpan, bucket: number): boolean {
-    if (this.#counting?.number !== numberOf(at)) return true;
+    if (this.#counting?.number !== toSlotIndex(at)) return true;
     const { after, concurrent } = this.#counting;
     const key = at instanceof KeySpan ? at.view() : at.key;
     if (after !== undefined && key.compare(after) <= 0) return false;
@@ -151,7 +157,7 @@ export class ExpiringKeys {
     const counting = this.#counting;
     if (counting && Math.floor(counting.number / SLOT_COUNT) === keyspace)
       this.#counting = undefined;
-    for (const slot of this.#dead.allIn(keyspace)) this.#uncounted.add(numberOf(slot));
+    for (const slot of this.#dead.allIn(keyspace)) this.#uncounted.add(toSlotIndex(slot));
   }
 
   /** Looks for the expiring keys that a damaged file has kept from being counted and reported. */
@@ -291,8 +297,7 @@ export class ExpiringKeys {
 
   /** Counts the next portion of the first uncounted slot. */
   async #countPortion(number: number): Promise<void> {
-    const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
-    const slot = (number % SLOT_COUNT) as Slot;
+    const { keyspace, slot } = fromSlotIndex(number);
     const counting = (this.#counting ??= { number, after: undefined, concurrent: undefined });
     assert(counting.number === number, 'slots are counted one at a time');
     const concurrent = (counting.concurrent = new Map<string, number>());
@@ -338,8 +343,4 @@ function add({ byExpiry }: ExpiryGroup, moment: number, difference: number): voi
   const count = (byExpiry.get(moment) ?? 0) + difference;
   if (count === 0) byExpiry.delete(moment);
   else byExpiry.set(moment, count);
-}
-
-function numberOf({ keyspace, slot }: SlotAt): number {
-  return keyspace * SLOT_COUNT + slot;
 }

@@ -15,7 +15,7 @@ import { ByteReader } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { hasExpired } from '../../../../base/expiry.ts';
 import type { Timer } from '../../../../base/host/host.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import { fromSlotIndex, type KeyspaceNumber, toSlotIndex } from '../../../../base/ids.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
 import { millisOf } from '../../../causality/hybrid-clock.ts';
 import { decodeObject, isCountedFormat, readVersion } from '../../../causality/object-format.ts';
@@ -128,7 +128,7 @@ export class ExpiryNotifier {
     if (this.#listener === undefined) return undefined;
     const slot = this.#slots.get(slotId);
     if (slot?.reading !== undefined) return slot.reading.then(() => this.reportDue(slotId));
-    const whenDecided = () => this.#undecided.whenDecided(slotAt(slotId));
+    const whenDecided = () => this.#undecided.whenDecided(fromSlotIndex(slotId));
     const isDue = slot !== undefined && slot.nextMs <= this.#context.view.wallMs();
     if (!isDue || !this.#reporters.includesSelf(slot)) return whenDecided();
     return this.#readOnce(slot).then(whenDecided);
@@ -145,12 +145,12 @@ export class ExpiryNotifier {
   }
 
   countsReportOf(slotId: number, reporter: number): boolean {
-    return this.#reporters.countsReportOf(slotAt(slotId), reporter);
+    return this.#reporters.countsReportOf(fromSlotIndex(slotId), reporter);
   }
 
   /** Returns how many replicas must report an expiry in the slot. */
   countNeededReports(slotId: number): number {
-    return this.#reporters.countNeededReports(slotAt(slotId));
+    return this.#reporters.countNeededReports(fromSlotIndex(slotId));
   }
 
   /** Whether note() needs the decoded object of a copy, which it does for the rank of an expiry. */
@@ -213,7 +213,7 @@ export class ExpiryNotifier {
     if (newExpiryMs <= STUB_EXPIRY || newExpiryMs === Number.POSITIVE_INFINITY) return;
     if (newExpiryMs > nowMs) {
       this.#watch(at, newExpiryMs, nowMs);
-      this.#slots.get(numberOf(at))?.schedule?.note(keyOf(at), newExpiryMs);
+      this.#slots.get(toSlotIndex(at))?.schedule?.note(keyOf(at), newExpiryMs);
     } else if (newExpiryMs !== oldExpiryMs) {
       const writtenMs = millisOf(latestOf(after)?.time ?? 0);
       const isRecent = Math.max(newExpiryMs, writtenMs) > nowMs - LATE_MS_MAX;
@@ -224,7 +224,7 @@ export class ExpiryNotifier {
   /** Handles a change of a copy that has expired. */
   #noteOverwrite(at: KeyAt, before: ObjectVersion, after: ObjectVersion): void {
     const expiredAtMs = deadFrom(before);
-    const slot = this.#slots.get(numberOf(at));
+    const slot = this.#slots.get(toSlotIndex(at));
     const wasUndecided = this.#undecided.remove(at);
     if (deadFrom(after) === expiredAtMs) {
       // A write that keeps the expiry, such as INCR, belongs before it.
@@ -254,11 +254,11 @@ export class ExpiryNotifier {
   noteUnindexed(at: SlotAt, fromMs: number): void {
     if (!this.#isOn) return;
     this.#watch(at, fromMs, this.#context.view.wallMs());
-    (this.#slots.get(numberOf(at)) as WatchedSlot).schedule = undefined;
+    (this.#slots.get(toSlotIndex(at)) as WatchedSlot).schedule = undefined;
   }
 
   #watch({ keyspace, slot }: SlotAt, nextMs: number, reportedUntilMs: number): void {
-    const number = numberOf({ keyspace, slot });
+    const number = toSlotIndex({ keyspace, slot });
     const known = this.#slots.get(number);
     if (known !== undefined) known.nextMs = Math.min(known.nextMs, nextMs);
     else this.#slots.set(number, { keyspace, slot, nextMs, reportedUntilMs, reported: undefined });
@@ -321,7 +321,7 @@ export class ExpiryNotifier {
     slot.reported = undefined;
     slot.scanned = undefined;
     slot.dueMs = undefined;
-    if (slot.nextMs === Number.POSITIVE_INFINITY) this.#slots.delete(numberOf(slot));
+    if (slot.nextMs === Number.POSITIVE_INFINITY) this.#slots.delete(toSlotIndex(slot));
   }
 
   async #scan(slot: WatchedSlot, untilMs: number): Promise<void> {
@@ -409,13 +409,4 @@ function toKeyAt(at: KeyAt | KeySpan): KeyAt {
 
 function keyOf(at: KeyAt | KeySpan): Buffer {
   return at instanceof KeySpan ? at.view() : at.key;
-}
-
-function numberOf({ keyspace, slot }: SlotAt): number {
-  return keyspace * SLOT_COUNT + slot;
-}
-
-function slotAt(number: number): SlotAt {
-  const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
-  return { keyspace, slot: (number % SLOT_COUNT) as Slot };
 }

@@ -16,7 +16,7 @@ import { ByteSpan } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { fanOut } from '../../../../base/fan-out.ts';
 import type { Timer } from '../../../../base/host/host.ts';
-import { type KeyspaceNumber, SLOT_COUNT } from '../../../../base/ids.ts';
+import { type KeyspaceNumber, toSlotIndex } from '../../../../base/ids.ts';
 import type { Entry } from '../../../../parts/storage/engine.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
 import type { Rank } from '../../../causality/rank.ts';
@@ -54,7 +54,7 @@ interface FlaggedSlot extends SlotAt {
 
 export class FieldExpirer {
   readonly #context: BaseContext;
-  /** The slots that are flagged as having expiring hash fields, keyed by numberOf(slot). */
+  /** The slots that are flagged as having expiring hash fields, by slot index. */
   readonly #slots = new Map<number, FlaggedSlot>();
   readonly #memory: IndexMemory = { bytes: 0, ampleBytes: 0 };
   readonly #key = new ByteSpan();
@@ -103,14 +103,14 @@ export class FieldExpirer {
 
   /** Returns the flag that must be written together with an object, if any. */
   missingFlag(at: SlotAt, object: StoredObject): RecordPut | undefined {
-    return hasExpiringHead(object) && !this.#slots.has(numberOf(at)) ? flagPut(at) : undefined;
+    return hasExpiringHead(object) && !this.#slots.has(toSlotIndex(at)) ? flagPut(at) : undefined;
   }
 
   /** Records a change of a key that was or has become a collection. */
   noteHead(at: KeyAt, before: StoredObject, after: StoredObject): void {
     const isExpiring = hasExpiringHead(after);
     if (!isExpiring && !hasExpiringHead(before)) return;
-    const slot = this.#slots.get(numberOf(at)) ?? (isExpiring ? this.#flag(at) : undefined);
+    const slot = this.#slots.get(toSlotIndex(at)) ?? (isExpiring ? this.#flag(at) : undefined);
     if (slot === undefined) return;
     slot.writes += 1;
     // A key without expiring fields leaves the index at the next check.
@@ -123,13 +123,13 @@ export class FieldExpirer {
    * endExpecting(). Throws the errors of Engine.write.
    */
   expectTable(at: SlotAt): void {
-    if (!this.#slots.has(numberOf(at))) this.#context.engine.write([flagPut(at)]);
-    (this.#slots.get(numberOf(at)) ?? this.#flag(at)).expectsTable = true;
+    if (!this.#slots.has(toSlotIndex(at))) this.#context.engine.write([flagPut(at)]);
+    (this.#slots.get(toSlotIndex(at)) ?? this.#flag(at)).expectsTable = true;
   }
 
   /** Ends the slot's wait for a transferred table, if any, and makes the slot due for a scan. */
   endExpecting(at: SlotAt): void {
-    const slot = this.#slots.get(numberOf(at));
+    const slot = this.#slots.get(toSlotIndex(at));
     if (!slot?.expectsTable) return;
     slot.expectsTable = false;
     this.rescan(at);
@@ -137,7 +137,7 @@ export class FieldExpirer {
 
   /** Makes a flagged slot due for a scan, because it has keys that no earlier scan could read. */
   rescan(at: SlotAt): void {
-    const slot = this.#slots.get(numberOf(at));
+    const slot = this.#slots.get(toSlotIndex(at));
     if (slot === undefined) return;
     slot.schedule = undefined;
     slot.index.unindexedFromMs = 0;
@@ -145,7 +145,7 @@ export class FieldExpirer {
 
   #flag({ keyspace, slot }: SlotAt): FlaggedSlot {
     const flagged = { keyspace, slot, index: new SlotIndex(this.#memory), writes: 0 };
-    this.#slots.set(numberOf(flagged), flagged);
+    this.#slots.set(toSlotIndex(flagged), flagged);
     this.#checkLater();
     return flagged;
   }
@@ -210,7 +210,7 @@ export class FieldExpirer {
       throw error;
     }
     slot.index.keys.clear();
-    this.#slots.delete(numberOf(slot));
+    this.#slots.delete(toSlotIndex(slot));
   }
 
   /** Expires the fields of a key that has left the index, and puts it back if it needs that. */
@@ -294,8 +294,4 @@ function flagKey({ keyspace, slot }: SlotAt): RecordKey {
 
 function flagPut(at: SlotAt): RecordPut {
   return { ...flagKey(at), kind: 'put', value: NO_BYTES, growth: 1 };
-}
-
-function numberOf({ keyspace, slot }: SlotAt): number {
-  return keyspace * SLOT_COUNT + slot;
 }

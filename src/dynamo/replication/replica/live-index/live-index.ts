@@ -3,7 +3,7 @@
 // outage. The index is only in memory, and has no slots while the purges keep up.
 
 import { ByteReader } from '../../../../base/bytes.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot, toSlotIndex } from '../../../../base/ids.ts';
 import { KeySpan, type ScanRange } from '../../../../parts/storage/engine.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import { deadFrom } from '../../../causality/siblings.ts';
@@ -85,7 +85,7 @@ export class LiveIndex implements IndexState {
 
   /** Must be called for a slot that has received keys in a table. */
   forget({ keyspace, slot }: SlotAt): void {
-    const indexed = this.#slots.get(numberOf({ keyspace, slot }));
+    const indexed = this.#slots.get(toSlotIndex({ keyspace, slot }));
     if (indexed !== undefined) this.#remove(indexed);
   }
 
@@ -100,7 +100,7 @@ export class LiveIndex implements IndexState {
     if (this.#hasClockGoneBack) for (const indexed of this.#slots.values()) this.#remove(indexed);
     this.nowMs = Math.max(view.erasableMs(), this.#slots.size === 0 ? 0 : this.nowMs);
     for (const at of unpurged) {
-      const known = this.#slots.get(numberOf(at));
+      const known = this.#slots.get(toSlotIndex(at));
       if (known !== undefined) known.neededMs = startMs;
       else if (this.#bytes < ADDING_SHARE * engine.memory.indexBytesMax) this.#add(at, startMs);
     }
@@ -117,18 +117,18 @@ export class LiveIndex implements IndexState {
   #add({ keyspace, slot }: SlotAt, neededMs: number): void {
     const spans = new LiveSpans({ isEmpty: this.#context.engine.countOf(keyspace, slot) === 0 });
     const indexed = { keyspace, slot, spans, neededMs };
-    this.#slots.set(numberOf(indexed), indexed);
+    this.#slots.set(toSlotIndex(indexed), indexed);
     this.#slotCounts[keyspace] = (this.#slotCounts[keyspace] ?? 0) + 1;
     this.#bytes += SLOT_BYTES + spans.list.bytes;
   }
 
   #isIndexed(indexed: IndexedSlot): boolean {
-    return this.#slots.get(numberOf(indexed)) === indexed;
+    return this.#slots.get(toSlotIndex(indexed)) === indexed;
   }
 
   #remove(indexed: IndexedSlot): void {
     if (!this.#isIndexed(indexed)) return;
-    this.#slots.delete(numberOf(indexed));
+    this.#slots.delete(toSlotIndex(indexed));
     (this.#slotCounts[indexed.keyspace] as number) -= 1;
     this.#bytes -= SLOT_BYTES + indexed.spans.list.bytes;
   }
@@ -185,8 +185,4 @@ export class LiveIndex implements IndexState {
 /** Returns the lowest key that a scan of the range can find in its first slot. */
 export function findFirstKeyOf({ after }: Pick<ScanRange, 'after'>): string {
   return after === undefined ? '' : `${after.toString('latin1')}\0`;
-}
-
-function numberOf({ keyspace, slot }: SlotAt): number {
-  return keyspace * SLOT_COUNT + slot;
 }
