@@ -8,7 +8,7 @@ import { assert } from './assert.ts';
 import { toByteString } from './byte-strings.ts';
 import { KvorumError } from './errors.ts';
 
-const EMPTY = Buffer.alloc(0);
+export const NO_BYTES: Buffer = Buffer.alloc(0);
 
 export const VARINT_BYTES_MAX = 8;
 /** The number of values that the first four bytes of a varint can hold. */
@@ -30,6 +30,23 @@ export function storeVarint(bytes: Buffer, at: number, value: number): number {
   for (; rest >= 0x80; rest >>>= 7) bytes[end++] = rest | 0x80;
   bytes[end++] = rest;
   return end;
+}
+
+/** Returns the encoded length of a varint. Writers never pad varints. */
+export function varintBytes(value: number): number {
+  if (value < 0x80) return 1;
+  let bytes = 2;
+  for (let limit = 0x4000; value >= limit; limit *= 0x80) bytes += 1;
+  return bytes;
+}
+
+/** Like writeUInt32BE() without its checks, so the value may also be a signed word. */
+export function storeU32(bytes: Buffer, at: number, value: number): number {
+  bytes[at] = value >>> 24;
+  bytes[at + 1] = value >>> 16;
+  bytes[at + 2] = value >>> 8;
+  bytes[at + 3] = value;
+  return at + 4;
 }
 
 /**
@@ -188,12 +205,16 @@ export function asBuffer({ buffer, byteOffset, byteLength }: Uint8Array): Buffer
   return Buffer.from(buffer, byteOffset, byteLength);
 }
 
+export function viewOf({ buffer, byteOffset, byteLength }: ArrayBufferView): DataView {
+  return new DataView(buffer, byteOffset, byteLength);
+}
+
 /**
  * A range of a larger buffer. One object is reused for many ranges, which is cheaper than creating
  * views.
  */
 export class ByteSpan {
-  bytes: Buffer = EMPTY;
+  bytes: Buffer = NO_BYTES;
   from = 0;
   length = 0;
 
@@ -312,7 +333,7 @@ export class ByteReader {
 
   /** Returns a view of the next `length` bytes. Callers must copy it if it outlives the message. */
   raw(length: number): Buffer {
-    if (length === 0) return EMPTY;
+    if (length === 0) return NO_BYTES;
     const start = this.#take(length);
     if (this.#mustCopy) {
       this.#bytes = Buffer.from(this.#bytes);
@@ -323,7 +344,7 @@ export class ByteReader {
 
   /** Like raw(), but returns a copy. */
   rawCopy(length: number): Buffer {
-    if (length === 0) return EMPTY;
+    if (length === 0) return NO_BYTES;
     const start = this.#take(length);
     const copy = Buffer.allocUnsafe(length);
     if (length > LOOP_BYTES_MAX) this.#bytes.copy(copy, 0, start, start + length);

@@ -43,6 +43,7 @@ import {
   ByteSpan,
   ByteWriter,
   badBytes,
+  NO_BYTES,
   storeVarint,
   VARINT_BYTES_MAX,
 } from '../../base/bytes.ts';
@@ -80,7 +81,6 @@ export const TIME_HIGH_MAX = 2 ** 21 - 1;
 const scratch = new ByteWriter(1024);
 /** The lengths of the values of the object that is being read. */
 const valueLengths: number[] = [];
-const NO_VALUE = Buffer.alloc(0);
 
 export function encodeObject(object: StoredObject): Buffer {
   scratch.clear();
@@ -334,13 +334,13 @@ function readFacts(
   const expiresAt = expires ? r.varint() : 0;
   if (expires && expiresAt === 0) throw badBytes('a sibling expires at 0');
   const isTombstone = (flags & TOMBSTONE) !== 0;
-  if (format === FORMAT) return { dot, time, expiresAt, isTombstone, value: NO_VALUE };
+  if (format === FORMAT) return { dot, time, expiresAt, isTombstone, value: NO_BYTES };
   return {
     dot,
     time,
     expiresAt,
     isTombstone,
-    value: NO_VALUE,
+    value: NO_BYTES,
     origin: (flags & DERIVED) === 0 ? undefined : readOrigin(r, time),
     deleted: (flags & BLIND_DELETE) === 0 ? undefined : readOrigin(r, time),
     isCollection: (flags & COLLECTION) === 0 ? undefined : true,

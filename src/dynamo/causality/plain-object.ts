@@ -7,7 +7,7 @@
 // Assumption, as everywhere in the store: copies with equal contexts have equal siblings.
 
 import { assert } from '../../base/assert.ts';
-import type { ByteSpan } from '../../base/bytes.ts';
+import { type ByteSpan, NO_BYTES } from '../../base/bytes.ts';
 import {
   type Actor,
   INCARNATION_MAX,
@@ -59,7 +59,6 @@ const AFTER_CONTEXT_BYTES_MAX = 1 + 1 + 1 + 1 + 7 + 8 + 8;
  * which has a fixed cost of 20 to 40 ns.
  */
 const LOOP_BYTES_MAX = 24;
-const NO_BYTES: Buffer = Buffer.alloc(0);
 const MALFORMED = -1;
 
 /**

@@ -35,7 +35,7 @@
 // that cannot exist, because node numbers have 21 bits. So earlier releases skip them. An empty
 // report is left out.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes, varintBytes } from '../../base/bytes.ts';
 
 export type GossipMessage =
   | {
@@ -287,12 +287,6 @@ export function messageBytes(message: GossipMessage): number {
   for (const stamp of wanted) bytes += stampBytes(stamp);
   if (message.kind === 'digest') return bytes;
   for (const heartbeat of message.heartbeats) bytes += heartbeatBytes(heartbeat);
-  return bytes;
-}
-
-function varintBytes(value: number): number {
-  let bytes = 1;
-  for (let rest = value; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes += 1;
   return bytes;
 }
 

@@ -2,6 +2,7 @@
 // changed collection must be saved or discarded. The file of each type gives the trees their
 // meaning.
 
+import { NO_BYTES } from '../../base/bytes.ts';
 import { COLLECTION_TRAITS, type CollectionType, forSingleValues } from '../../base/data-types.ts';
 import type { ElementEdits } from './element-edits.ts';
 import {
@@ -12,7 +13,6 @@ import {
   type Head,
   type HeadFormat,
 } from './head.ts';
-import { NO_BYTES } from './tree/node.ts';
 import { PageChanges } from './tree/page-changes.ts';
 import { PAGE_SIZES, type PageNumber, type PageSizes, type Pages } from './tree/pages.ts';
 import { Tree } from './tree/tree.ts';

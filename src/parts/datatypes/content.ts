@@ -1,6 +1,6 @@
 // Converts between a collection of any type and its parts (collection-part.ts).
 
-import { badBytes } from '../../base/bytes.ts';
+import { badBytes, NO_BYTES } from '../../base/bytes.ts';
 import { COLLECTION_TRAITS, type CollectionType, forSingleValues } from '../../base/data-types.ts';
 import type { Collection } from './collection.ts';
 import {
@@ -22,7 +22,6 @@ import { type ConsumerGroup, createGroup, findGroup, groupsOf } from './streams/
 import { hasProducers, isPossibleState, Producers } from './streams/producers.ts';
 import { MAX_ID, MIN_ID, type StreamId } from './streams/stream-id.ts';
 import { Stream } from './streams/streams.ts';
-import { NO_BYTES } from './tree/node.ts';
 
 /** Number of elements that are read at a time. */
 const STEP = 256;

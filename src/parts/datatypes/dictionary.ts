@@ -4,6 +4,7 @@
 // when it outgrows that form, and stays one unless it is reordered. The metadata is empty for a
 // sequence, and the byte 1 for a hashed tree.
 
+import { NO_BYTES } from '../../base/bytes.ts';
 import type { Collection } from './collection.ts';
 import { IS_HASHED } from './head.ts';
 import { finish, type Steps } from './steps.ts';
@@ -14,7 +15,7 @@ import {
   type ScanStep,
   withoutHash,
 } from './tree/hashed-tree.ts';
-import { type Cell, type Entry, NO_BYTES } from './tree/node.ts';
+import type { Cell, Entry } from './tree/node.ts';
 import { PAGE_SIZES } from './tree/pages.ts';
 import { type CellReader, entryAt, type Tree } from './tree/tree.ts';
 

@@ -8,6 +8,7 @@
 //   zset   member   its score as decimal text, `inf` or `-inf`
 
 import { assert } from '../../base/assert.ts';
+import { NO_BYTES } from '../../base/bytes.ts';
 import type { CollectionType } from '../../base/data-types.ts';
 import { Collection } from './collection.ts';
 import { decodeValue, encodeValue, isPagedString, NO_PAGES } from './envelope.ts';
@@ -16,7 +17,7 @@ import { countOfHead } from './head.ts';
 import { MemberSet } from './sets.ts';
 import { compareScored, SortedSet } from './sorted-sets/sorted-sets.ts';
 import { finish } from './steps.ts';
-import { isLeaf, NO_BYTES } from './tree/node.ts';
+import { isLeaf } from './tree/node.ts';
 import { ABSENT_PAGES, UNPAGED_SIZES } from './tree/pages.ts';
 import type { LazyEntry } from './tree/tree.ts';
 

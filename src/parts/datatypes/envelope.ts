@@ -5,7 +5,7 @@
 // The first byte is neither a digit nor a sign, so the value is never taken for a counter. A paged
 // string has the same envelope.
 
-import { ByteReader, ByteWriter, badBytes, storeVarint } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, storeVarint, varintBytes } from '../../base/bytes.ts';
 import type { ValueType } from '../../base/data-types.ts';
 import {
   decodeHead,
@@ -18,7 +18,7 @@ import {
   pageBytesOfHead,
   typeOfHead,
 } from './head.ts';
-import { loadVarint, varintBytes } from './tree/node.ts';
+import { loadVarint } from './tree/node.ts';
 
 const FORMAT = 1;
 const FRONT_BYTES_MAX = 9;

@@ -14,10 +14,11 @@
 // A single tree would be cheaper to write, but HLEN would have to visit every due field.
 
 import { assert } from '../../base/assert.ts';
+import { NO_BYTES } from '../../base/bytes.ts';
 import type { Collection } from './collection.ts';
 import { type FieldExpiries, TIME_BYTES } from './head.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from './tree/hashed-tree.ts';
-import { type Entry, NO_BYTES, storeBytes } from './tree/node.ts';
+import { type Entry, storeBytes } from './tree/node.ts';
 import type { Tree } from './tree/tree.ts';
 
 /** The latest expiry of a field, as in Redis. It is in the year 4199. */

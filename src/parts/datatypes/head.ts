@@ -13,16 +13,9 @@
 //
 //   head      u8 format │ varint length of the string │ root node
 
-import { ByteReader, badBytes, storeVarint } from '../../base/bytes.ts';
+import { ByteReader, badBytes, NO_BYTES, storeVarint, varintBytes } from '../../base/bytes.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../../base/data-types.ts';
-import {
-  childPagesOf,
-  isLeaf,
-  loadVarint,
-  NO_BYTES,
-  storeBytes,
-  varintBytes,
-} from './tree/node.ts';
+import { childPagesOf, isLeaf, loadVarint, storeBytes } from './tree/node.ts';
 import type { PageNumber } from './tree/pages.ts';
 import type { Root } from './tree/tree-editor.ts';
 

@@ -3,7 +3,7 @@
 // so a command can refuse its source before it writes a key.
 
 import { assert } from '../../base/assert.ts';
-import { badBytes } from '../../base/bytes.ts';
+import { badBytes, NO_BYTES } from '../../base/bytes.ts';
 import { Collection } from './collection.ts';
 import type { CollectionPart } from './collection-part.ts';
 import { partsOf } from './content.ts';
@@ -15,7 +15,6 @@ import {
   valueOfElements,
 } from './elements.ts';
 import { decodeValue, typeOfValue } from './envelope.ts';
-import { NO_BYTES } from './tree/node.ts';
 import { ABSENT_PAGES, type PageNumber } from './tree/pages.ts';
 import { ELEMENT_BYTES_MAX } from './unpaged-heads.ts';
 

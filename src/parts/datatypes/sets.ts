@@ -4,6 +4,7 @@
 // the order of insertion. An intset is stored in any order and sorted when it is read. It is stored
 // in ascending order when it becomes a listpack.
 
+import { NO_BYTES } from '../../base/bytes.ts';
 import { integer64 } from '../../base/integer64.ts';
 import type { Collection } from './collection.ts';
 import { checkHeld } from './command-memory.ts';
@@ -13,7 +14,7 @@ import type { RandomIndexes } from './random-indexes.ts';
 import { filterByOperands, forEachOperandRange, mergeSubtrahends } from './set-operands.ts';
 import { collectRanges, forEachRange, type Steps, sumOverBatches } from './steps.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
-import { type Entry, NO_BYTES } from './tree/node.ts';
+import type { Entry } from './tree/node.ts';
 import { keyAt } from './tree/tree.ts';
 
 export class MemberSet {

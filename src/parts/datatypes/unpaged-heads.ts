@@ -5,13 +5,13 @@
 // Each look-up in such a head takes linear time. So a command with many elements works on ordinary
 // pages in memory instead, which become a head again when it saves them.
 
+import { NO_BYTES } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { Collection } from './collection.ts';
 import type { Head } from './head.ts';
 import { SortedSet } from './sorted-sets/sorted-sets.ts';
 import { finish } from './steps.ts';
 import { MemoryPages } from './tree/memory-pages.ts';
-import { NO_BYTES } from './tree/node.ts';
 import { ABSENT_PAGES, PAGE_SIZES, type Pages, UNPAGED_SIZES } from './tree/pages.ts';
 
 /** Counts the names and values, and 2 to 12 further bytes for each element. */

@@ -2,13 +2,11 @@
 // next piece through add(), and continue. So a file of any size takes little memory, and the parser
 // still reads from top to bottom.
 
-import { badBytes } from '../../base/bytes.ts';
+import { badBytes, NO_BYTES } from '../../base/bytes.ts';
 import { Crc64 } from './crc64.ts';
 
 /** A parsing step that yields each time it needs more bytes. */
 export type Reading<Result> = Generator<undefined, Result, void>;
-
-const NO_BYTES = Buffer.alloc(0);
 
 export class ByteInput {
   #bytes: Buffer = NO_BYTES;

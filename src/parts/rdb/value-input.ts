@@ -1,6 +1,7 @@
 // The input while one collection of an RDB file or DUMP payload is read. A collection that Kvorum
 // cannot store is read to its end all the same, because the next key of the file follows it.
 
+import { NO_BYTES } from '../../base/bytes.ts';
 import type { CollectionPart } from '../datatypes/collection-part.ts';
 import type { Steps } from '../datatypes/steps.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
@@ -23,7 +24,6 @@ export interface ValueOptions {
   readonly onPart: (part: CollectionPart) => void;
 }
 
-const EMPTY = Buffer.alloc(0);
 /** A packed list may hold one element of the maximum size, and this much besides. */
 const PACKING_BYTES_MAX = 1024 * 1024;
 
@@ -61,7 +61,7 @@ export class ValueInput {
   /** Reads an element. It is empty if it is too long. */
   *string(): Reading<Buffer> {
     const { bytesMax } = this.#options;
-    return takeShortString(this.bytes, bytesMax) ?? (yield* this.#read(bytesMax)) ?? EMPTY;
+    return takeShortString(this.bytes, bytesMax) ?? (yield* this.#read(bytesMax)) ?? NO_BYTES;
   }
 
   /** Reads a string that holds a packed list. Returns undefined if it is too long. */

@@ -2,12 +2,10 @@
 // ChangeView is reused for successive changes, because creating a Buffer.subarray for each key and
 // value would take a sixth of the log replay time.
 
-import { ByteSpan } from '../../base/bytes.ts';
+import { ByteSpan, NO_BYTES } from '../../base/bytes.ts';
 import type { Change, Excerpt, Growth, SharedPart, SharedValue } from './engine-key.ts';
 import { CommonSuffix, KeySpan } from './engine-key.ts';
 import { type EntryKind, REMOVAL, VALUE } from './table-entry.ts';
-
-const NO_BYTES: Buffer = Buffer.alloc(0);
 
 export class ChangeView {
   readonly key = new KeySpan();

@@ -8,7 +8,7 @@
 //
 // More facts about slots can be kept the same way if a change can update them in constant time.
 
-import { ByteReader, ByteWriter, badBytes, storeVarint } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, storeU32, storeVarint } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { ChangeView } from './change-view.ts';
 import { CHANGES_SLOTS, type DigestTable, type SlotRange } from './engine.ts';
@@ -224,15 +224,7 @@ export class SlotDigests {
 }
 
 function writeDigest(bytes: Buffer, to: number, words: Int32Array, at: number): number {
-  return storeWord(bytes, storeWord(bytes, to, words[at] as number), words[at + 1] as number);
-}
-
-function storeWord(bytes: Buffer, to: number, word: number): number {
-  bytes[to] = word >> 24;
-  bytes[to + 1] = word >> 16;
-  bytes[to + 2] = word >> 8;
-  bytes[to + 3] = word;
-  return to + 4;
+  return storeU32(bytes, storeU32(bytes, to, words[at] as number), words[at + 1] as number);
 }
 
 function readDigest(reader: ByteReader, words: Int32Array, at: number): void {

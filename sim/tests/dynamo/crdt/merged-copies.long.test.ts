@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { NO_BYTES } from '../../../../src/base/bytes.ts';
 import type { Slot } from '../../../../src/base/ids.ts';
 import { actorOf } from '../../../../src/dynamo/causality/dot.ts';
 import { encodeObject } from '../../../../src/dynamo/causality/object-format.ts';
@@ -15,7 +16,6 @@ import { Replica } from '../../../../src/dynamo/replication/replica/replica.ts';
 import { slotOf } from '../../../../src/dynamo/ring/slot.ts';
 import { BatchKeys } from '../../../../src/log/leader/write-set/batch-keys.ts';
 import { valueOfElements } from '../../../../src/parts/datatypes/elements.ts';
-import { NO_BYTES } from '../../../../src/parts/datatypes/tree/node.ts';
 import { NEVER_MS, RedisDataCenters } from '../../../cluster/data-centers.ts';
 import { ActiveActiveScenario } from '../../../scenarios/test-active-active-scenario.ts';
 

@@ -6,6 +6,7 @@
 // migrating slot therefore has a set with both the old and the new primaries, and while a replica
 // is down, its sets are split by the fallback that replaces it.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -110,7 +111,6 @@ export class ReadReceipt implements Receipt {
 const UNKNOWN = 0;
 const NO_SET = 1;
 const NO_MEMBERS: readonly MemberIndex[] = [];
-const NO_BYTES = Buffer.alloc(0);
 
 export class ReplicaSets {
   readonly #context: ReplicationContext;

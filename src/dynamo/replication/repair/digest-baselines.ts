@@ -6,7 +6,7 @@
 // The change record is bounded, and correctness does not depend on its completeness: if a change is
 // missing, the digests fail to match, and the slot is compared by another method.
 
-import { ByteReader } from '../../../base/bytes.ts';
+import { ByteReader, copyUnpooled } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -162,14 +162,4 @@ export class DigestBaselines {
     });
     return { kind: 'digest-list', digests };
   }
-}
-
-/**
- * Copies the key into an unpooled buffer, because a pooled buffer would keep the whole pool in
- * memory.
- */
-function copyUnpooled(key: Buffer): Buffer {
-  const copy = Buffer.allocUnsafeSlow(key.length);
-  key.copy(copy);
-  return copy;
 }

@@ -21,6 +21,7 @@
 //
 // Handover progress is kept only in memory, so the comparisons are repeated after a restart.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
@@ -41,8 +42,6 @@ interface PendingHandover {
   /** Maps each old primary to the slots that it still has to hand over. */
   readonly owed: Map<MemberIndex, SlotSet>;
 }
-
-const NO_BYTES = Buffer.alloc(0);
 
 /** The two sides of a slot's handover: each receiver must take the slot over from every source. */
 interface HandoverSides {

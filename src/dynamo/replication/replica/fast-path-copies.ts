@@ -5,7 +5,7 @@
 // accepts the heads of collections, and objects with tables. Replica.createFastPath() gives each
 // user its own instance.
 
-import { ByteSpan, ByteWriter } from '../../../base/bytes.ts';
+import { ByteSpan, ByteWriter, NO_BYTES } from '../../../base/bytes.ts';
 import { type KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
 import type { Excerpt, Stored } from '../../../parts/storage/engine-key.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
@@ -34,8 +34,6 @@ import type { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
 import type { StaleWriteGuard } from './stale-write-guard.ts';
 import type { LocallyAppliedWrite } from './write-builder.ts';
-
-const NO_BYTES = Buffer.alloc(0);
 
 /** A special result of the methods that otherwise return a sequence number. */
 export const ON_DISK = -2;

@@ -2,7 +2,7 @@
 // is not enough if the reply also depends on the clock or the memory of the leader.
 
 import { assert } from '../../../base/assert.ts';
-import { ByteSpan } from '../../../base/bytes.ts';
+import { ByteSpan, NO_BYTES } from '../../../base/bytes.ts';
 import { COLLECTION_TRAITS } from '../../../base/data-types.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -61,7 +61,6 @@ export interface ReadObjects {
   find(key: KeySpan, copy: PlainObject): Exclude<Lookup, 'unusable'>;
 }
 
-const NO_BYTES: Buffer = Buffer.alloc(0);
 /** Scratch objects that are reused for each look-up. */
 const copy = new PlainObject();
 const span = new ByteSpan();

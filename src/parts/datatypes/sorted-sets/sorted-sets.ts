@@ -11,12 +11,13 @@
 // order, each look-up is confirmed in the order, and each write removes some stale entries. The
 // metadata is the u32 scan cursor of that cleaning, or empty.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { bisect } from '../../../base/lists/bisect.ts';
 import type { Collection } from '../collection.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../encoding-limits.ts';
 import { collectRanges, finish, type Steps } from '../steps.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from '../tree/hashed-tree.ts';
-import { type Cell, type Entry, NO_BYTES, storeBytes } from '../tree/node.ts';
+import { type Cell, type Entry, storeBytes } from '../tree/node.ts';
 import { keyAt, type Tree } from '../tree/tree.ts';
 
 export interface Scored {

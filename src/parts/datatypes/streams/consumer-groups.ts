@@ -10,10 +10,10 @@
 // The keys of one group or consumer are adjacent, so two ranks count them. An entry that XNACK has
 // released has its group as its owner, and its release number in place of the owner's name.
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, NO_BYTES } from '../../../base/bytes.ts';
 import { INT64_MAX } from '../../../base/integer64.ts';
 import { forEachRange, type Steps } from '../steps.ts';
-import { type Entry, NO_BYTES } from '../tree/node.ts';
+import type { Entry } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { claimableAt, IdleIndex, type IdlePosition } from './idle-index.ts';
 import { idOfKey, keyOfId, MAX_ID, MIN_ID, type StreamId } from './stream-id.ts';

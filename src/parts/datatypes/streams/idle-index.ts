@@ -8,8 +8,8 @@
 // The index slows down every delivery, so a group has none until its first CLAIM. It is then built
 // in parts, in the order of the ids.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import type { Collection } from '../collection.ts';
-import { NO_BYTES } from '../tree/node.ts';
 import { idOfKey, keyOfId, type StreamId } from './stream-id.ts';
 
 const TREE = 7;

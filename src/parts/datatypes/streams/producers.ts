@@ -8,8 +8,8 @@
 //            3, bytes producer, id → message
 //            4, id, producer → nothing
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
-import { type Entry, NO_BYTES } from '../tree/node.ts';
+import { ByteReader, ByteWriter, NO_BYTES } from '../../../base/bytes.ts';
+import type { Entry } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import {
   ID_BYTES,

@@ -9,14 +9,21 @@
 // Redis stores entries in blocks (its "nodes"), and approximate trimming removes only whole blocks.
 // Clients rely on the resulting lengths, so the same boundaries are recorded here.
 
-import { ByteReader, ByteWriter, storeVarint, VARINT_BYTES_MAX } from '../../../base/bytes.ts';
+import {
+  ByteReader,
+  ByteWriter,
+  NO_BYTES,
+  storeVarint,
+  VARINT_BYTES_MAX,
+  varintBytes,
+} from '../../../base/bytes.ts';
 import { crc32 } from '../../../base/checksum.ts';
 import { integer64, parseShortInteger } from '../../../base/integer64.ts';
 import type { Collection } from '../collection.ts';
 import type { EncodingLimits } from '../encoding-limits.ts';
 import type { Head } from '../head.ts';
 import type { Steps } from '../steps.ts';
-import { type Entry, NO_BYTES, storeBytes, varintBytes } from '../tree/node.ts';
+import { type Entry, storeBytes } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { EMPTY_ROOT } from '../tree/tree-editor.ts';
 import {

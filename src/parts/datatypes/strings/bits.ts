@@ -1,9 +1,7 @@
 // Counts, finds and combines bits, 32 at a time. As in Redis, bit 0 is the most significant bit of
 // the first byte.
 
-function viewOf({ buffer, byteOffset, length }: Buffer): DataView {
-  return new DataView(buffer, byteOffset, length);
-}
+import { viewOf } from '../../../base/bytes.ts';
 
 /** Adds up the bits of a 32-bit word in pairs, then in nibbles, then in bytes. */
 function countOnes(word: number): number {

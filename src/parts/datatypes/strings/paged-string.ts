@@ -12,7 +12,7 @@
 // it, as a u48. A head thereby determines the exact version of each page, and a reader can take the
 // pages from any replicas, however stale they are or however far ahead.
 
-import { badBytes } from '../../../base/bytes.ts';
+import { badBytes, NO_BYTES } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { decodeStringHead, encodeStringHead } from '../head.ts';
 import {
@@ -22,7 +22,6 @@ import {
   FIRST_CELL,
   INNER,
   LEAF,
-  NO_BYTES,
   storeChild,
   storeEntry,
 } from '../tree/node.ts';

@@ -2,6 +2,8 @@
 // clients compute themselves for IFDEQ and IFDNE. The specification of xxHash defines one formula
 // for each of the lengths 0, up to 3, 8, 16, 128 and 240 bytes, and a loop for longer inputs.
 
+import { viewOf } from '../../../base/bytes.ts';
+
 const SECRET = Buffer.from(
   'b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671f' +
     'cb79e64eccc0e578825ad07dccff7221b8084674f743248ee03590e6813a264c' +
@@ -154,8 +156,4 @@ function wrap(number: bigint): bigint {
 
 function secretAt(at: number): bigint {
   return SECRET_VIEW.getBigUint64(at, true);
-}
-
-function viewOf({ buffer, byteOffset, length }: Buffer): DataView {
-  return new DataView(buffer, byteOffset, length);
 }

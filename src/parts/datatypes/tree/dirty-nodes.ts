@@ -15,7 +15,7 @@
 //   replace the former buffer at once. That buffer is valid again when the edit is undone.
 
 import { assert } from '../../../base/assert.ts';
-import { LOOP_BYTES_MAX } from '../../../base/bytes.ts';
+import { LOOP_BYTES_MAX, NO_BYTES } from '../../../base/bytes.ts';
 
 /** A larger node is about to be split, or has a single element. */
 const DIRTY_BYTES_MAX = 2048;
@@ -24,7 +24,6 @@ const SLAB_BYTES = 64 * 1024;
 const EDITS_MAX = 4096;
 /** A copy of up to this size takes little more memory than a view. */
 const COPIED_BYTES_MAX = 256;
-const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /** Identifies the edits of one open collection until it is saved. */
 export type EditorId = number;

@@ -7,7 +7,13 @@
 // separator, which is at most the child's lowest key, and its value is
 // `varint page number │ varint number of elements`. The first separator of a node is ignored.
 
-import { badBytes, LOOP_BYTES_MAX, storeVarint, VARINT_BYTES_MAX } from '../../../base/bytes.ts';
+import {
+  badBytes,
+  LOOP_BYTES_MAX,
+  storeVarint,
+  VARINT_BYTES_MAX,
+  varintBytes,
+} from '../../../base/bytes.ts';
 import { allocateNode, copyBytes, stableBytes } from './dirty-nodes.ts';
 import type { PageNumber } from './pages.ts';
 
@@ -15,7 +21,6 @@ export const LEAF = 1;
 export const INNER = 2;
 /** The offset of a node's first cell. */
 export const FIRST_CELL = 1;
-export const NO_BYTES: Buffer = Buffer.alloc(0);
 export const EMPTY_LEAF: Buffer = Buffer.from([LEAF]);
 
 export interface Entry {
@@ -256,13 +261,6 @@ export function storeBytes(target: Buffer, at: number, bytes: Buffer): number {
   if (length > LOOP_BYTES_MAX) target.set(bytes, at);
   else for (let offset = 0; offset < length; offset++) target[at + offset] = bytes[offset]!;
   return at + length;
-}
-
-export function varintBytes(value: number): number {
-  if (value < 0x4000) return value < 0x80 ? 1 : 2;
-  let bytes = 2;
-  for (let limit = 0x4000; value >= limit; limit *= 0x80) bytes += 1;
-  return bytes;
 }
 
 function cellBytes(keyLength: number, valueLength: number): number {

@@ -1,7 +1,8 @@
 // Decides where a node that has become too large is divided.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { stableBytes } from './dirty-nodes.ts';
-import { Cell, FIRST_CELL, isLeaf, NO_BYTES, offsetsOf, partOf } from './node.ts';
+import { Cell, FIRST_CELL, isLeaf, offsetsOf, partOf } from './node.ts';
 
 /**
  * Where the node has grown. A tree that grows at one of its ends leaves full pages behind, as in a

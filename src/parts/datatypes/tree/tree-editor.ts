@@ -4,7 +4,7 @@
 // Each edited node is stored before the next page is read. So the nodes of a tree stay readable
 // when a page on disk interrupts an edit, which the prefetching of further pages relies on.
 
-import { storeVarint } from '../../../base/bytes.ts';
+import { storeVarint, varintBytes } from '../../../base/bytes.ts';
 import {
   bytesOfChild,
   bytesOfEntry,
@@ -20,7 +20,6 @@ import {
   joinNodes,
   storeChild,
   storeEntry,
-  varintBytes,
 } from './node.ts';
 import type { PageChanges } from './page-changes.ts';
 import type { PageSizes, Pages } from './pages.ts';

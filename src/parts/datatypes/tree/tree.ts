@@ -13,9 +13,9 @@
 // of edits, and tree-editor.ts makes them.
 
 import { assert } from '../../../base/assert.ts';
-import { badBytes } from '../../../base/bytes.ts';
+import { badBytes, NO_BYTES } from '../../../base/bytes.ts';
 import { checkHeld } from '../command-memory.ts';
-import { Cell, type Entry, FIRST_CELL, isLeaf, NO_BYTES, offsetsOf } from './node.ts';
+import { Cell, type Entry, FIRST_CELL, isLeaf, offsetsOf } from './node.ts';
 import { PAGE_NOT_LOADED } from './pages.ts';
 import { type Root, TreeEditor, type TreePages } from './tree-editor.ts';
 

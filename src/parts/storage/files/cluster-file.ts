@@ -7,6 +7,7 @@
 // file is replaced as a whole. It is separate from `identity` so that earlier releases, which
 // ignore it, still open the directory.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import type { Disk } from '../../../base/host/host.ts';
 import { type ClusterUuid, UUID_BYTES, uuidFromBytes, uuidToBytes } from '../../../base/ids.ts';
 import { corruption } from '../storage-errors.ts';
@@ -14,7 +15,6 @@ import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-fil
 
 export const CLUSTER_NAME = 'cluster';
 const FRAME = { name: CLUSTER_NAME, magic: 'KVCL', format: 1 };
-const NO_BYTES = Buffer.alloc(0);
 
 export interface ClusterRecord {
   readonly uuid: ClusterUuid | undefined;

@@ -42,6 +42,7 @@ import {
   ByteSpan,
   type ByteWriter,
   badBytes,
+  storeU32,
   storeVarint,
   VARINT_BYTES_MAX,
 } from '../../../base/bytes.ts';
@@ -284,14 +285,6 @@ function viewPrefix({ bytes, from }: ByteSpan, length: number): ByteSpan {
   const prefix = new ByteSpan();
   prefix.pointAt(bytes, from, length);
   return prefix;
-}
-
-function storeU32(bytes: Buffer, at: number, value: number): number {
-  bytes[at] = value >>> 24;
-  bytes[at + 1] = value >>> 16;
-  bytes[at + 2] = value >>> 8;
-  bytes[at + 3] = value;
-  return at + 4;
 }
 
 function flagsOf({ growth, digestHigh, digestLow, shared, suffix }: ChangeView): number {

@@ -2,6 +2,7 @@
 // Every piece is checked before it is used. A run of tables that do not overlap is one source,
 // which has one table open at a time.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { hasCode, messageOf } from '../../../base/errors.ts';
 import type { Disk } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
@@ -68,8 +69,6 @@ interface OpenTable {
   readonly file: ImmutableFile;
   readonly outline: TableOutline;
 }
-
-const NO_BYTES: Buffer = Buffer.alloc(0);
 
 class RunSource implements MergeSource {
   readonly #cursor = new BlockCursor();

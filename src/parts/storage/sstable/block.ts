@@ -17,6 +17,7 @@ import {
   badBytes,
   storeVarint,
   VARINT_BYTES_MAX,
+  varintBytes,
 } from '../../../base/bytes.ts';
 import { EntrySpan, KeyBuffer } from '../entry-span.ts';
 import {
@@ -60,11 +61,11 @@ export function peekInBlock(
   let matched = 0;
   while (at < keysEnd) {
     const shared = varintAt(block, at);
-    at += varintLengthOf(shared);
+    at += varintBytes(shared);
     const suffix = varintAt(block, at);
-    at += varintLengthOf(suffix);
+    at += varintBytes(suffix);
     const recordBytes = varintAt(block, at);
-    at += varintLengthOf(recordBytes);
+    at += varintBytes(recordBytes);
     if (shared < matched) return undefined;
     if (shared === matched) {
       const end = Math.min(key.length, matched + suffix);
@@ -114,11 +115,11 @@ export class BlockCursor {
       return false;
     }
     const shared = varintAt(block, at);
-    at += varintLengthOf(shared);
+    at += varintBytes(shared);
     const suffix = varintAt(block, at);
-    at += varintLengthOf(suffix);
+    at += varintBytes(suffix);
     const recordBytes = varintAt(block, at);
-    at += varintLengthOf(recordBytes);
+    at += varintBytes(recordBytes);
     if (shared > this.#keyLength) throw badBytes('invalid shared prefix length of a key');
     if (at + suffix > this.#keysEnd) throw badBytes('a key ends beyond the key section');
     const { entry } = this;
@@ -179,10 +180,10 @@ function keyBytesOf(block: Buffer, keysAt: number, keysEnd: number): number {
   let bytes = 0;
   for (let at = keysAt; at < keysEnd;) {
     const shared = varintAt(block, at);
-    at += varintLengthOf(shared);
+    at += varintBytes(shared);
     const suffix = varintAt(block, at);
-    at += varintLengthOf(suffix);
-    at += varintLengthOf(varintAt(block, at)) + suffix;
+    at += varintBytes(suffix);
+    at += varintBytes(varintAt(block, at)) + suffix;
     bytes += shared + suffix;
     if (at > keysEnd || shared >= keysEnd)
       throw badBytes(`a key ends at offset ${at}, but the key section ends at ${keysEnd}`);
@@ -198,8 +199,8 @@ function lastRestartNotAbove(block: Buffer, restarts: number, key: TableKey): nu
     // Skips the `shared` byte, which is 0 at a restart point.
     let at = keysAt + u16At(block, HEAD_BYTES + RESTART_BYTES * middle) + 1;
     const length = varintAt(block, at);
-    at += varintLengthOf(length);
-    at += varintLengthOf(varintAt(block, at));
+    at += varintBytes(length);
+    at += varintBytes(varintAt(block, at));
     if (compareKeyAt(block, at, length, key) > 0) high = middle - 1;
     else low = middle;
   }
@@ -220,7 +221,7 @@ function compareKeyAt(block: Buffer, at: number, length: number, key: TableKey):
 function peekRecord(block: Buffer, at: number, bytes: number, found: StoredSpan): EntryKind {
   const end = at + bytes;
   const tag = varintAt(block, at);
-  const valueAt = at + varintLengthOf(tag);
+  const valueAt = at + varintBytes(tag);
   if (valueAt > end || end > block.length)
     throw badBytes(`a record has the invalid end offset ${end}`);
   const kind = tag & RECORD_KIND_MASK;
@@ -250,14 +251,6 @@ function longVarintAt(block: Buffer, start: number): number {
     if (byte < 0x80) return value;
   }
   throw badBytes(`a varint at offset ${start} is longer than 53 bits`);
-}
-
-/** Returns the encoded length of `value` as a varint. Writers never pad varints. */
-function varintLengthOf(value: number): number {
-  if (value < 0x80) return 1;
-  let bytes = 2;
-  for (let rest = value / 0x4000; rest >= 1; rest /= 0x80) bytes += 1;
-  return bytes;
 }
 
 /**

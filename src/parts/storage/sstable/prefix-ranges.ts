@@ -7,7 +7,7 @@
 // A cursor reads only the blocks that overlap one of these ranges. If the table has a prefix index
 // (prefix-index.ts), only the slots that the index names have a range.
 
-import type { ByteSpan } from '../../../base/bytes.ts';
+import { type ByteSpan, NO_BYTES } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { SlotSet } from '../../../base/slot-set.ts';
 import { REMOVAL, TABLE_KEY_PREFIX_BYTES, type TableEntry, type TableKey } from '../table-entry.ts';
@@ -66,7 +66,6 @@ export function hasPrefix(key: TableKey, prefix: Buffer): boolean {
 }
 
 const PROGRESS_SEQUENCE = -1;
-const NO_VALUE = Buffer.alloc(0);
 
 /**
  * Returns the entry with which a source reports that it has searched up to `key`. A source may
@@ -76,7 +75,7 @@ const NO_VALUE = Buffer.alloc(0);
 export function progressAt(key: TableKey): TableEntry {
   const missingBytes = Math.max(0, TABLE_KEY_PREFIX_BYTES - key.length);
   const whole = Buffer.concat([key], key.length + missingBytes);
-  return { key: whole, kind: REMOVAL, sequence: PROGRESS_SEQUENCE, value: NO_VALUE };
+  return { key: whole, kind: REMOVAL, sequence: PROGRESS_SEQUENCE, value: NO_BYTES };
 }
 
 export function isProgress({ sequence }: TableEntry): boolean {

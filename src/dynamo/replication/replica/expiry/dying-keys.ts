@@ -5,7 +5,7 @@
 //
 //   entry   u48 time of death, in milliseconds since 1970 │ u16 key length │ key
 
-import type { ByteSpan } from '../../../../base/bytes.ts';
+import { type ByteSpan, NO_BYTES } from '../../../../base/bytes.ts';
 
 const HEAD_BYTES = 8;
 /** Sentinel time that marks an entry as superseded by a later entry for the same key. */
@@ -15,7 +15,6 @@ const CAPACITY_MIN = 64;
 const KEPT_BYTES_MAX = 1_024;
 /** Buffers up to this size double when they grow; larger buffers grow by a quarter. */
 const DOUBLING_BYTES_MAX = 64 * 1024;
-const EMPTY = Buffer.alloc(0);
 /** Scratch hash table for removing duplicates, shared by all short lists. */
 const SMALL_TABLE = new Int32Array(1_024);
 
@@ -30,7 +29,7 @@ export class DyingKeys {
   /** A lower bound for the times of all entries; Infinity if the list is empty. */
   firstMs = Number.POSITIVE_INFINITY;
   readonly #memory: IndexMemory;
-  #buffer = EMPTY;
+  #buffer = NO_BYTES;
   #length = 0;
   #count = 0;
   /** Number of entries that were added since duplicates were last removed. */
@@ -133,7 +132,7 @@ export class DyingKeys {
   #resize(capacity: number): void {
     if (capacity === this.#buffer.length) return;
     // The buffer is unpooled, because a pooled buffer would keep the whole pool in memory.
-    const buffer = capacity === 0 ? EMPTY : Buffer.allocUnsafeSlow(capacity);
+    const buffer = capacity === 0 ? NO_BYTES : Buffer.allocUnsafeSlow(capacity);
     this.#buffer.copy(buffer, 0, 0, this.#length);
     this.#memory.bytes += capacity - this.#buffer.length;
     this.#buffer = buffer;

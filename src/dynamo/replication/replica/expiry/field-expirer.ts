@@ -12,7 +12,7 @@
 // Invariant: for each such head, the index lists its key, or `unindexedFromMs` is no later than its
 // next time. The index may also list keys that have been overwritten.
 
-import { ByteSpan } from '../../../../base/bytes.ts';
+import { ByteSpan, NO_BYTES } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { fanOut } from '../../../../base/fan-out.ts';
 import type { Timer } from '../../../../base/host/host.ts';
@@ -41,7 +41,6 @@ const TICK_MS = 100;
 const RETRY_MS = 1_000;
 /** Number of hashes that are expired at once, and thus in one entry of the log. */
 const WORKERS_MAX = 64;
-const NO_BYTES = Buffer.alloc(0);
 
 interface FlaggedSlot extends SlotAt {
   readonly index: SlotIndex;
