@@ -330,8 +330,7 @@ class LogRepeats {
   }
 
   #isWithinRateLimit(line: Line): boolean {
-    const similar = this.#similar.get(line.event) ?? { line, written: 0, held: 0 };
-    this.#similar.set(line.event, similar);
+    const similar = this.#similar.getOrInsert(line.event, { line, written: 0, held: 0 });
     if (similar.written < SIMILAR_MAX) {
       similar.written += 1;
       return true;

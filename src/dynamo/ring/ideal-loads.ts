@@ -81,11 +81,5 @@ function waterFill(total: number, bounds: readonly Bounds[]): number[] {
 }
 
 function grouped(indices: readonly number[], nameOf: (index: number) => string): number[][] {
-  const groups = new Map<string, number[]>();
-  for (const index of indices) {
-    const group = groups.get(nameOf(index)) ?? [];
-    group.push(index);
-    groups.set(nameOf(index), group);
-  }
-  return [...groups.values()];
+  return [...Map.groupBy(indices, nameOf).values()];
 }

@@ -44,9 +44,7 @@ export class MutableSelector {
     this.#rules.set(subject, rule);
     const [command = ''] = subject.split('|', 1);
     if (command !== subject) {
-      const subjects = this.#subcommands.get(command) ?? [];
-      subjects.push(subject);
-      this.#subcommands.set(command, subjects);
+      this.#subcommands.getOrInsert(command, []).push(subject);
     }
     // Drops leading rules that only repeat the default, because they have no effect.
     for (const [first, text] of this.#rules) {

@@ -253,9 +253,7 @@ export class SyncTimes {
 
   #timesOf(keyspace: Keyspace, member: MemberIndex): KeyspaceSyncTimes {
     const name = nameOf(keyspace, member);
-    const times = this.#times.get(name) ?? { commonMs: 0, exceptions: new Map() };
-    this.#times.set(name, times);
-    return times;
+    return this.#times.getOrInsertComputed(name, () => ({ commonMs: 0, exceptions: new Map() }));
   }
 }
 

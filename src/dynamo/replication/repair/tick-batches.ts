@@ -18,9 +18,7 @@ export class TickBatches<Item> {
 
   add(name: string, item: Item): void {
     if (this.#batches.size === 0) this.#clock.atTickEnd(() => this.#sendAll());
-    const batch = this.#batches.get(name) ?? [];
-    this.#batches.set(name, batch);
-    batch.push(item);
+    this.#batches.getOrInsert(name, []).push(item);
   }
 
   #sendAll(): void {

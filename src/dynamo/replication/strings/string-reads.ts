@@ -29,12 +29,9 @@ export class StringReads {
     if (ranges !== undefined || object.siblings.length > 1) return this.#assemble(object, options);
     const bytes = Buffer.concat([encodeObject(object), at.key]);
     const name = `${at.keyspace}:${bytes.toString('latin1')}`;
-    let assembled = this.#shared.get(name);
-    if (assembled === undefined) {
-      assembled = this.#assemble(object, options).finally(() => this.#shared.delete(name));
-      this.#shared.set(name, assembled);
-    }
-    return assembled;
+    return this.#shared.getOrInsertComputed(name, () =>
+      this.#assemble(object, options).finally(() => this.#shared.delete(name)),
+    );
   }
 
   async #assemble(object: StoredObject, options: ReadOptions): Assembled {

@@ -180,8 +180,7 @@ export class SlotTransfer {
       this.#exclusions.delete(keyspace);
       return [];
     }
-    const exclusions: Exclusions = this.#exclusions.get(keyspace) ?? new Map();
-    this.#exclusions.set(keyspace, exclusions);
+    const exclusions = this.#exclusions.getOrInsert(keyspace, new Map());
     for (const [member, slots] of exclusions)
       exclusions.set(member, slots.intersection(rebuilding));
     let left = rebuilding.without(exclusions.get('all') ?? SlotSet.NONE);

@@ -150,8 +150,7 @@ export class LeaderBalancer {
     const situation = { ...this.#situations.describe(group, executor.commandCounts), isBusy };
     const isEligible = (each: MemberIndex) => each === view.self || this.#isReady(executor, each);
     const choice = chooseLeader(situation, isEligible);
-    const damper = this.#dampers.get(group) ?? new TransferDamper();
-    this.#dampers.set(group, damper);
+    const damper = this.#dampers.getOrInsertComputed(group, () => new TransferDamper());
     if (choice?.reason === undefined) {
       damper.noteChoice(undefined, nowMs);
       return;

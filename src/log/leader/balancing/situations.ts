@@ -83,12 +83,10 @@ export class Situations {
     }
     if (state !== this.#plannedFor) this.#plans.clear();
     this.#plannedFor = state;
-    let plan = this.#plans.get(id.keyspace);
-    if (plan === undefined) {
+    const plan = this.#plans.getOrInsertComputed(id.keyspace, () => {
       const members = { isAlive, dataCenterOf: (member: MemberIndex) => view.dataCenterOf(member) };
-      plan = planLeaders(this.#listBundles(id.keyspace), members, id.keyspace);
-      this.#plans.set(id.keyspace, plan);
-    }
+      return planLeaders(this.#listBundles(id.keyspace), members, id.keyspace);
+    });
     return plan.get(id.members.join());
   }
 

@@ -162,12 +162,10 @@ export class LargeTransactions {
 
   /** A proposal keeps the age of its first attempt. */
   #ageOf(proposal: Proposal): Age {
-    const age = this.#ages.get(proposal) ?? {
+    return this.#ages.getOrInsertComputed(proposal, () => ({
       sinceMs: Math.floor(this.#dependencies.context.view.wallMs()),
       id: String(++this.#ageCount).padStart(16, '0'),
-    };
-    this.#ages.set(proposal, age);
-    return age;
+    }));
   }
 
   async #run(proposal: Proposal, keptHolder?: LockHolder): Promise<void> {
@@ -196,10 +194,9 @@ export class LargeTransactions {
 
   /** The oldest proposal runs first, because any other may reserve the key again. */
   async #resumeAfter(proposal: Proposal, waitersServed: Promise<void> | undefined): Promise<void> {
-    const yielding = this.#yielding.get(waitersServed) ?? [];
+    const yielding = this.#yielding.getOrInsert(waitersServed, []);
     yielding.push({ proposal, age: this.#ageOf(proposal) });
     if (yielding.length > 1) return;
-    this.#yielding.set(waitersServed, yielding);
     await waitersServed;
     this.#yielding.delete(waitersServed);
     yielding.sort((a, b) => (isOlder(a.age, b.age) ? -1 : 1));

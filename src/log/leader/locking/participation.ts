@@ -309,9 +309,8 @@ export class Participation implements OpenTransactions {
 
   #renewLease({ proposal, request }: TakenLock): Lease {
     const { extraLeaseMs } = proposal.command as CommitCommand;
-    const lease = this.#leases.get(request.id) ?? { leftMs: 0, keyBytes: 0 };
+    const lease = this.#leases.getOrInsert(request.id, { leftMs: 0, keyBytes: 0 });
     lease.leftMs = Math.max(lease.leftMs, LOCK_LEASE_MS + extraLeaseMs);
-    this.#leases.set(request.id, lease);
     return lease;
   }
 

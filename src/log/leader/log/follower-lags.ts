@@ -54,9 +54,8 @@ export class FollowerLags {
         if (samples.at(-1)?.position !== raft.committed) {
           samples.push({ position: raft.committed, sinceMs: nowMs });
         }
-        const byMember = this.#samples.get(group) ?? new Map();
+        const byMember = this.#samples.getOrInsertComputed(group, () => new Map());
         byMember.set(member, samples.length > SAMPLES_MAX ? thinOut(samples) : samples);
-        this.#samples.set(group, byMember);
         const ageMs = nowMs - (samples[0] as Sample).sinceMs;
         // A follower that is down may return to another leader, which knows nothing of this age.
         const isAway = !view.isAlive(member) && ageMs >= requestMs;

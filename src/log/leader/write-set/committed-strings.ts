@@ -70,10 +70,6 @@ export function readCommittedString(string: PagedString, read: StringRead): Stri
 }
 
 function findKnownString({ pages, writeSet }: StringRead): KnownString {
-  const strings = stringsOfBatches.get(writeSet.reads) ?? new Map<string, KnownString>();
-  stringsOfBatches.set(writeSet.reads, strings);
-  const name = `${pages.slot}:${pages.id}`;
-  const known = strings.get(name) ?? { countedLength: 0 };
-  strings.set(name, known);
-  return known;
+  const strings = stringsOfBatches.getOrInsertComputed(writeSet.reads, () => new Map());
+  return strings.getOrInsert(`${pages.slot}:${pages.id}`, { countedLength: 0 });
 }

@@ -252,12 +252,10 @@ class RegexParser {
   #createLeaf(kind: 'character' | 'assertion', source: string): RegexNode {
     const flags = this.#flags.includes('i') ? 'ivy' : 'vy';
     const key = `${flags}/${source}`;
-    let pattern = this.#patterns.get(key);
-    if (pattern === undefined) {
+    const pattern = this.#patterns.getOrInsertComputed(key, () => {
       this.#onPattern(source);
-      pattern = new RegExp(source, flags);
-      this.#patterns.set(key, pattern);
-    }
+      return new RegExp(source, flags);
+    });
     return { kind, pattern };
   }
 

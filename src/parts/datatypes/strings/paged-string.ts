@@ -279,9 +279,7 @@ class ChunkPatches implements PatchTarget {
       const chunk = chunkAt(from + done);
       const offset = (from + done) % CHUNK_BYTES;
       const bytes = all.subarray(done, done + CHUNK_BYTES - offset);
-      const patches = this.#byChunk.get(chunk) ?? [];
-      patches.push({ offset, bytes });
-      this.#byChunk.set(chunk, patches);
+      this.#byChunk.getOrInsert(chunk, []).push({ offset, bytes });
       done += bytes.length;
     }
   }

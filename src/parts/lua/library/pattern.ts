@@ -71,13 +71,11 @@ function complement(set: ByteSet): ByteSet {
 }
 
 function literal(character: string): ByteSet {
-  let set = literals.get(character);
-  if (set === undefined) {
-    set = new Uint8Array(256);
+  return literals.getOrInsertComputed(character, () => {
+    const set = new Uint8Array(256);
     set[character.charCodeAt(0)] = 1;
-    literals.set(character, set);
-  }
-  return set;
+    return set;
+  });
 }
 
 /** Compiles a Lua pattern. `text` must have no leading anchor. */

@@ -460,8 +460,7 @@ export function valueBytesOf(tables: readonly TableInfo[]): number {
   let sum = 0;
   for (const table of tables) {
     if (table.values.length === 0) continue;
-    if (!valueBytesByTable.has(table)) valueBytesByTable.set(table, bytesOfUses(table.values));
-    sum += valueBytesByTable.get(table) as number;
+    sum += valueBytesByTable.getOrInsertComputed(table, ({ values }) => bytesOfUses(values));
   }
   return sum;
 }

@@ -49,10 +49,9 @@ export class UndecidedExpiries {
       return;
     }
     this.remove(expiry);
-    const keys = this.#slots.get(nameOf(expiry)) ?? new Map<string, Undecided>();
+    const keys = this.#slots.getOrInsertComputed(nameOf(expiry), () => new Map());
     const copy = { ...expiry, key: Buffer.from(expiry.key) };
     keys.set(copy.key.toString('latin1'), { expiry: copy, ...Promise.withResolvers<void>() });
-    this.#slots.set(nameOf(expiry), keys);
     this.#timer ??= this.#context.clock.after(POLL_MS, () => this.#reportDecided());
   }
 
