@@ -4,7 +4,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { carriedBytesOf, valueBytesOf } from '../../dynamo/admission/admission.ts';
-import { GrowingEdits } from '../../dynamo/admission/growing-edits.ts';
+import { createEditQueue } from '../../dynamo/admission/growing-edits.ts';
 import type { Meters } from '../../dynamo/admission/request-meter.ts';
 import type {
   GetOutcome,
@@ -23,7 +23,7 @@ export class KeyRequests {
   readonly #meters: Meters;
   readonly #map: ClusterMap;
   readonly #coordinator: Coordinator;
-  readonly #growingEdits = new GrowingEdits();
+  readonly #growingEdits = createEditQueue();
 
   constructor(meters: Meters, map: ClusterMap, coordinator: Coordinator) {
     this.#meters = meters;

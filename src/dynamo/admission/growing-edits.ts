@@ -3,7 +3,7 @@
 // arrival order, and their deadlines begin when they start. They are queued instead of rejected
 // because a waiting edit uses almost no memory, and a Bloom filter receives hundreds at once.
 
-import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { ByteLimitedQueue } from '../../base/lists/byte-limited-queue.ts';
 
 /** No further edit starts while the edits in flight create this many bytes. */
 export const CREATED_BYTES_MAX = 32 * 1024 * 1024;
@@ -13,37 +13,6 @@ export const CREATED_BYTES_MAX = 32 * 1024 * 1024;
  */
 const LARGE_BYTES = 16 * 1024;
 
-export class GrowingEdits {
-  /** The queued edits. Invariant: the queue is empty unless `#bytes` has reached the maximum. */
-  readonly #waiting: { readonly bytes: number; readonly start: () => void }[] = [];
-  #bytes = 0;
-
-  get isFull(): boolean {
-    return this.#bytes >= CREATED_BYTES_MAX;
-  }
-
-  /** Runs `write`, which creates a value of at least `bytes`, as soon as there is room for it. */
-  run<Result>(bytes: number, write: () => MaybePromise<Result>): MaybePromise<Result> {
-    return bytes < LARGE_BYTES ? write() : this.#runLarge(bytes, write);
-  }
-
-  async #runLarge<Result>(bytes: number, write: () => MaybePromise<Result>): Promise<Result> {
-    if (this.#bytes < CREATED_BYTES_MAX) this.#bytes += bytes;
-    else await new Promise<void>((start) => this.#waiting.push({ bytes, start }));
-    try {
-      return await write();
-    } finally {
-      this.#bytes -= bytes;
-      this.#startWaiting();
-    }
-  }
-
-  #startWaiting(): void {
-    while (this.#bytes < CREATED_BYTES_MAX) {
-      const next = this.#waiting.shift();
-      if (next === undefined) return;
-      this.#bytes += next.bytes;
-      next.start();
-    }
-  }
+export function createEditQueue(): ByteLimitedQueue {
+  return new ByteLimitedQueue({ bytesMax: CREATED_BYTES_MAX, exemptBytes: LARGE_BYTES });
 }

@@ -4,7 +4,7 @@
 
 import { isPagedString, sizeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { countBytes, resolveRanges } from '../../../parts/datatypes/strings/excerpt.ts';
-import { GrowingEdits } from '../../admission/growing-edits.ts';
+import { createEditQueue } from '../../admission/growing-edits.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -15,7 +15,7 @@ type Assembled = Promise<StoredObject | undefined>;
 
 export class StringReads {
   readonly #context: ReplicationContext;
-  readonly #queue = new GrowingEdits();
+  readonly #queue = createEditQueue();
   /** The assemblies of whole strings in progress, by their object and key. */
   readonly #shared = new Map<string, Assembled>();
 

@@ -1,7 +1,7 @@
 // What the reads without a leader share on one node (protocol/replica-reads.ts).
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { GrowingEdits } from '../../../dynamo/admission/growing-edits.ts';
+import { createEditQueue } from '../../../dynamo/admission/growing-edits.ts';
 import type { Meters } from '../../../dynamo/admission/request-meter.ts';
 import type { ReplicaReads, ReplicaView } from '../../../dynamo/protocol/replica-reads.ts';
 import type { FastPath } from '../../../dynamo/replication/fast-path/fast-path.ts';
@@ -13,7 +13,7 @@ import { ReadBackoff } from './read-backoff.ts';
 
 export class ReplicaReader implements ReplicaReads {
   readonly busyKeys: ReadBackoff;
-  readonly #largeReads = new GrowingEdits();
+  readonly #largeReads = createEditQueue();
   readonly #dependencies: ViewDependencies;
 
   constructor(context: ReplicationContext, plain: FastPath, meters: Meters) {

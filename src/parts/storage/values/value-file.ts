@@ -6,10 +6,10 @@
 
 import { crc32 } from '../../../base/checksum.ts';
 import type { Disk, DiskFile } from '../../../base/host/host.ts';
+import type { ByteLimitedQueue } from '../../../base/lists/byte-limited-queue.ts';
 import { type ImmutableFile, OpenFiles } from '../files/open-files.ts';
 import { contentOf, openPiece } from '../files/piece.ts';
 import { checkFormat, corruptionAt } from '../storage-errors.ts';
-import type { LargeReadQueue } from './large-read-queue.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 
 const VERIFY_BYTES = 256 * 1024;
@@ -67,7 +67,7 @@ export class ValueFile {
    * Returns a value, synchronously if it is in the page cache. Concurrent reads of the same value
    * share one disk read. Throws or rejects with CORRUPTION or IO_ERROR.
    */
-  read(pointer: ValuePointer, queue?: LargeReadQueue): Buffer | Promise<Buffer> {
+  read(pointer: ValuePointer, queue?: ByteLimitedQueue): Buffer | Promise<Buffer> {
     const loading = this.#loading.get(pointer.offset);
     if (loading !== undefined) return loading;
     if (pointer.valueBytes > LARGE_VALUE_BYTES) return this.#readLater(pointer, queue);
@@ -119,7 +119,7 @@ export class ValueFile {
     return read === undefined ? undefined : this.#decodeValue(piece.subarray(0, read), pointer);
   }
 
-  #readLater(pointer: ValuePointer, queue: LargeReadQueue | undefined): Promise<Buffer> {
+  #readLater(pointer: ValuePointer, queue: ByteLimitedQueue | undefined): Promise<Buffer> {
     const { offset, pieceBytes, valueBytes } = pointer;
     const read = () => {
       return this.#readPiece(offset, pieceBytes).then((piece) => this.#decodeValue(piece, pointer));

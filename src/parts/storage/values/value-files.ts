@@ -8,15 +8,22 @@
 
 import { messageOf } from '../../../base/errors.ts';
 import type { Host } from '../../../base/host/host.ts';
+import { ByteLimitedQueue } from '../../../base/lists/byte-limited-queue.ts';
 import type { CorruptRange } from '../engine.ts';
 import type { Stored } from '../engine-key.ts';
 import type { OpenFiles } from '../files/open-files.ts';
 import type { DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import { corruption, openOrCorruption } from '../storage-errors.ts';
 import type { KeyState, ValueUse } from '../table-entry.ts';
-import { LargeReadQueue } from './large-read-queue.ts';
 import { openValueFile, ValueFile, valuesName } from './value-file.ts';
 import { decodePointer, type ValuePointer } from './value-pointer.ts';
+
+/**
+ * The bytes of large values that are read at the same time, which are enough to keep a disk busy. A
+ * request learns the size of a value only when it has the value, so without a limit a hundred reads
+ * would take gigabytes before the request could drop any of them.
+ */
+const LARGE_READS_BYTES_MAX = 16 * 1024 * 1024;
 
 export type Damage = Pick<CorruptRange, 'file' | 'extent'>;
 
@@ -38,7 +45,7 @@ export class ValueFiles {
   readonly #openFiles: OpenFiles;
   readonly #findings: DamageFindings;
   readonly #files = new Map<number, HeldFile>();
-  readonly #largeReads = new LargeReadQueue();
+  readonly #largeReads = new ByteLimitedQueue({ bytesMax: LARGE_READS_BYTES_MAX });
   /** Each read of a key may ask for the size and the damage, so neither takes a pass over files. */
   #bytes = 0;
   /** The files that could not be opened or are quarantined. */

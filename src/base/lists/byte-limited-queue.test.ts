@@ -1,14 +1,14 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { CREATED_BYTES_MAX, GrowingEdits } from './growing-edits.ts';
+import { ByteLimitedQueue } from './byte-limited-queue.ts';
 
-test('large edits start in order as capacity frees up, even after failures', async () => {
-  const edits = new GrowingEdits();
+test('large tasks start in order as capacity frees up, even after failures', async () => {
+  const queue = new ByteLimitedQueue({ bytesMax: 4_000, exemptBytes: 101 });
   const numbers = [...Array(20).keys()];
   const started: number[] = [];
   let [running, runningMax] = [0, 0];
   const results = numbers.map((number) => {
-    return edits.run(CREATED_BYTES_MAX / 4, async () => {
+    return queue.run(1_000, async () => {
       started.push(number);
       runningMax = Math.max(runningMax, ++running);
       await new Promise((resolve) => setImmediate(resolve));
@@ -17,7 +17,7 @@ test('large edits start in order as capacity frees up, even after failures', asy
     });
   });
   equal(
-    edits.run(100, () => 'small'),
+    queue.run(100, () => 'small'),
     'small',
   );
   const outcomes = await Promise.allSettled(results);
