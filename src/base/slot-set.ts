@@ -3,6 +3,7 @@
 // millisecond in cold code, and block all requests.
 
 import { SLOT_COUNT, type Slot } from './ids.ts';
+import { countBelow } from './lists/bisect.ts';
 
 /** A range of slots, with both ends inclusive. */
 export interface SlotSpan {
@@ -74,24 +75,13 @@ export class SlotSet implements Iterable<Slot> {
   }
 
   has(slot: Slot): boolean {
-    return this.#countBordersUpTo(slot) % 2 === 1;
+    return countBelow(this.#borders, slot + 1) % 2 === 1;
   }
 
   /** Returns the lowest slot of the set that is not below `slot`. */
   findFrom(slot: Slot): Slot | undefined {
-    const passed = this.#countBordersUpTo(slot);
+    const passed = countBelow(this.#borders, slot + 1);
     return passed % 2 === 1 ? slot : (this.#borders[passed] as Slot | undefined);
-  }
-
-  #countBordersUpTo(slot: Slot): number {
-    const borders = this.#borders;
-    let passed = 0;
-    for (let end = borders.length; passed < end;) {
-      const middle = (passed + end) >>> 1;
-      if ((borders[middle] as number) <= slot) passed = middle + 1;
-      else end = middle;
-    }
-    return passed;
   }
 
   equals(other: SlotSet): boolean {

@@ -12,3 +12,15 @@ export function bisect(length: number, isTooLow: (index: number) => boolean): nu
   }
   return low;
 }
+
+/** Returns how many of the ascending numbers are less than `limit`. */
+export function countBelow(ascending: readonly number[], limit: number): number {
+  let low = 0;
+  let high = ascending.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ascending[middle] as number) < limit) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

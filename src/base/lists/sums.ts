@@ -7,3 +7,7 @@ export function sum(numbers: readonly number[]): number {
 export function sumOf<Item>(items: readonly Item[], figureOf: (item: Item) => number): number {
   return items.reduce((total, item) => total + figureOf(item), 0);
 }
+
+export function sumBytes(items: readonly { readonly bytes: number }[]): number {
+  return items.reduce((total, { bytes }) => total + bytes, 0);
+}

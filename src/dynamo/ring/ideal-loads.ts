@@ -1,6 +1,7 @@
 // The number of slots of which each member should hold a replica.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
+import { sum, sumOf } from '../../base/lists/sums.ts';
 import { type Replication, tiersOf } from './replica-rule.ts';
 import type { Member } from './ring.ts';
 
@@ -33,8 +34,7 @@ function idealsWithin(members: readonly Member[], n: number): Float64Array {
   const racks = grouped(all, (i) => `${members[i]?.rack}\n${members[i]?.dataCenter}`);
   const hosts = racks.map((rack) => grouped(rack, (i) => members[i]?.host ?? ''));
   const { fullTiers } = tiersOf(members, n);
-  const weigh = (group: readonly number[]) =>
-    group.reduce((sum, i) => sum + (members[i]?.capacity ?? 0), 0);
+  const weigh = (group: readonly number[]) => sumOf(group, (i) => members[i]?.capacity ?? 0);
   const rackLoads = waterFill(
     n * SLOT_COUNT,
     racks.map((rack, r) => {
@@ -74,7 +74,7 @@ function waterFill(total: number, bounds: readonly Bounds[]): number[] {
   // After 60 bisections the error is far below one slot.
   for (let step = 0; step < 60; step++) {
     const level = (low + high) / 2;
-    if (at(level).reduce((sum, share) => sum + share, 0) < total) low = level;
+    if (sum(at(level)) < total) low = level;
     else high = level;
   }
   return at(high);

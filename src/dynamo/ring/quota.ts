@@ -6,6 +6,7 @@
 // and clients would finally read one row for each slot.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import type { Member } from './ring.ts';
 
 /** Average number of runs for each member, and so of its rows in the output of CLUSTER SLOTS. */
@@ -52,7 +53,7 @@ export function nextQuotas(members: readonly Member[], owned: readonly number[])
     const slots = Math.min(high, Math.max(low, owned[index] || Math.round(share)));
     return { share, low, high, slots };
   });
-  let surplus = quotas.reduce((sum, { slots }) => sum + slots, 0) - SLOT_COUNT;
+  let surplus = sumOf(quotas, ({ slots }) => slots) - SLOT_COUNT;
   const isUnchanged = surplus === 0 && quotas.every(({ slots }, index) => slots === owned[index]);
   if (!isUnchanged && members.length <= RUNS_PER_MEMBER) return [...exactQuotas(members)];
   const emptiestFirst = quotas.toSorted((a, b) => a.slots / a.share - b.slots / b.share);
@@ -65,7 +66,7 @@ export function nextQuotas(members: readonly Member[], owned: readonly number[])
 }
 
 function sharesOf(members: readonly Member[]): number[] {
-  const total = members.reduce((sum, member) => sum + member.capacity, 0);
+  const total = sumOf(members, (member) => member.capacity);
   return members.map((member) => (SLOT_COUNT * member.capacity) / total);
 }
 

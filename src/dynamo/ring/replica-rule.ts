@@ -11,6 +11,7 @@
 // takes part (`fullTiers`). Hosts of these tiers are always accepted; those of the following,
 // incomplete tier only until its `extras` are used up.
 
+import { sum, sumOf } from '../../base/lists/sums.ts';
 import type { Member } from './ring.ts';
 import { impossible } from './ring-checks.ts';
 
@@ -20,7 +21,7 @@ export type Replication = number | { readonly [dataCenter: string]: number };
 /** Returns the total replication factor over all data centers. */
 export function totalOf(replication: Replication): number {
   if (typeof replication === 'number') return replication;
-  return Object.values(replication).reduce((sum, count) => sum + count, 0);
+  return sum(Object.values(replication));
 }
 
 /** How the replicas of a slot are distributed within one data center, or within the whole ring. */
@@ -65,8 +66,8 @@ export class ReplicaRule {
     this.#metInRack = new Uint32Array(members.length);
     this.#zones = zones.map((zone) => tiersOf(zone.members, zone.count));
     this.#extrasLeft = new Int32Array(zones.length);
-    this.n = zones.reduce((sum, zone) => sum + zone.count, 0);
-    this.hostCount = zones.reduce((sum, zone) => sum + countHosts(zone.members), 0);
+    this.n = sumOf(zones, (zone) => zone.count);
+    this.hostCount = sumOf(zones, (zone) => countHosts(zone.members));
   }
 
   /** Starts a new walk. */

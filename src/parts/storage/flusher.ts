@@ -14,6 +14,7 @@
 
 import { hasCode, messageOf } from '../../base/errors.ts';
 import type { Host } from '../../base/host/host.ts';
+import { sumBytes } from '../../base/lists/sums.ts';
 import { BackgroundLoop } from './background-loop.ts';
 import type { FlushJob, FlushResult } from './flush-job.ts';
 import type { Memtable } from './memtable/memtable.ts';
@@ -22,7 +23,6 @@ import { type JobHost, type PacedJob, startPacedJob } from './paced-job.ts';
 import { engineClosed } from './storage-errors.ts';
 import { restoreTableInfo, type TableInfo } from './table-entry.ts';
 import type { FlushedState, TableStore } from './tables/table-store.ts';
-import { bytesOfUses } from './values/value-pointer.ts';
 
 /** The subset of the commit log's interface that a flush needs. */
 export interface FlushedLog {
@@ -131,7 +131,7 @@ export class Flusher {
       horizonMs: this.#dependencies.horizonMs(),
     });
     if (info === undefined) return [];
-    const bytes = info.bytes + bytesOfUses(info.values);
+    const bytes = info.bytes + sumBytes(info.values);
     this.counts.flushBytesWritten += bytes;
     const ms = Math.round(host.clock.monotonicMs() - startMs);
     host.log.info('flushed', { table: info.number, entries: info.entries, bytes, ms });

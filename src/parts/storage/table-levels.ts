@@ -1,6 +1,7 @@
 // An index of tables by level and key. A terabyte has about 15,000 tables, so the tables that
 // overlap a range are found by binary search, and never by a pass over all tables.
 
+import { bisect, countBelow } from '../../base/lists/bisect.ts';
 import type { Span } from './compaction/key-region.ts';
 import { slotIndexOf, type TableInfo, type TableKey } from './table-entry.ts';
 
@@ -133,15 +134,10 @@ export class Level {
   #countEndingBefore(key: TableKey): number {
     const slotIndex = slotIndexOf(key);
     // A large slot may have many tables, so the search continues among them by key.
-    let low = countBelow(this.#lastSlots, slotIndex);
-    let high =
-      this.#lastSlots[low] === slotIndex ? countBelow(this.#lastSlots, slotIndex + 1) : low;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (sortsAtOrBefore(key, (this.#tables[middle] as TableInfo).lastKey)) high = middle;
-      else low = middle + 1;
-    }
-    return low;
+    const first = countBelow(this.#lastSlots, slotIndex);
+    if (this.#lastSlots[first] !== slotIndex) return first;
+    const count = countBelow(this.#lastSlots, slotIndex + 1) - first;
+    return first + bisect(count, (at) => !sortsAtOrBefore(key, this.#tables[first + at]!.lastKey));
   }
 
   #push(table: TableInfo, firstSlot: number, lastSlot: number): void {
@@ -149,18 +145,6 @@ export class Level {
     this.#firstSlots.push(firstSlot);
     this.#lastSlots.push(lastSlot);
   }
-}
-
-/** Returns how many of the ascending numbers are less than `limit`. */
-function countBelow(ascending: readonly number[], limit: number): number {
-  let low = 0;
-  let high = ascending.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((ascending[middle] as number) < limit) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 /**

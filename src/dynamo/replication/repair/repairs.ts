@@ -9,6 +9,7 @@
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -188,8 +189,8 @@ export class Repairs {
   }
 
   #toStatus({ id, range, tasks, keys, bytes, begunMs, endedMs }: Progress): Repair {
-    const slotsTotal = tasks.reduce((sum, task) => sum + task.slotsTotal, 0);
-    const slotsDone = tasks.reduce((sum, task) => sum + task.slotsDone, 0);
+    const slotsTotal = sumOf(tasks, (task) => task.slotsTotal);
+    const slotsDone = sumOf(tasks, (task) => task.slotsDone);
     const isRunning = endedMs === undefined;
     const failed = isRunning ? [] : tasks.filter(({ isDone }) => !isDone);
     const missed = [...new Set(failed.map(({ member }) => member))];

@@ -7,6 +7,7 @@
 // the ranges with new writes are read again.
 
 import { ByteReader } from '../../../base/bytes.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import type { Entry, KnownDamage, ScanRange } from '../../../parts/storage/engine.ts';
 import type { Digest, Growth, Removal } from '../../../parts/storage/engine-key.ts';
@@ -145,7 +146,7 @@ export class SlotSurvey {
 
   /** The number of live keys that the engine counts beyond those that stay. */
   get #missingKeys(): number {
-    const staying = this.#ranges.reduce((sum, { liveKeys }) => sum + liveKeys, 0);
+    const staying = sumOf(this.#ranges, ({ liveKeys }) => liveKeys);
     return this.#context.engine.countOf(this.at.keyspace, this.at.slot) - staying;
   }
 
@@ -181,7 +182,7 @@ export class SlotSurvey {
       if (!isPage(entry) && siblings.some(({ isTombstone }) => !isTombstone)) range.liveKeys += 1;
     }
     range.rejected = rejected;
-    this.#rejectedCount = this.#ranges.reduce((sum, each) => sum + each.rejected.size, 0);
+    this.#rejectedCount = sumOf(this.#ranges, (each) => each.rejected.size);
   }
 
   /** Marks the ranges that were written to. A range that is read later will include its writes. */

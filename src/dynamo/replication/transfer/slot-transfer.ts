@@ -14,6 +14,7 @@
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import {
   type RangeSize,
@@ -101,8 +102,8 @@ export class SlotTransfer {
     }
     return {
       surveyed,
-      bytesLeft: meters.reduce((sum, { bytesLeft }) => sum + bytesLeft, 0),
-      bytesArrived: meters.reduce((sum, { bytesArrived }) => sum + bytesArrived, 0),
+      bytesLeft: sumOf(meters, ({ bytesLeft }) => bytesLeft),
+      bytesArrived: sumOf(meters, ({ bytesArrived }) => bytesArrived),
     };
   }
 
@@ -343,7 +344,7 @@ export class SlotTransfer {
         counters.bytes += count;
       },
       onAdded: ({ contents, range, sequence }) => {
-        const keys = contents.slots.reduce((sum, { count }) => sum + count, 0);
+        const keys = sumOf(contents.slots, ({ count }) => count);
         counters.tables += 1;
         counters.slots += contents.slots.length;
         counters.keys += keys;

@@ -9,6 +9,7 @@
 import { assert } from '../../../base/assert.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import { bisect } from '../../../base/lists/bisect.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from '../quota.ts';
 import type { Member, Ring } from '../ring.ts';
 import { checkMembers, checkRing } from '../ring-checks.ts';
@@ -142,9 +143,9 @@ function fillDeficits(candidate: CandidateRing, trials: number, rng: SeededRng):
     const emptiest = wanting.reduce((a, b) =>
       deficit(b) / quota(b).share > deficit(a) / quota(a).share ? b : a,
     );
-    const totalDeficit = wanting.reduce((sum, member) => sum + deficit(member), 0);
+    const totalDeficit = sumOf(wanting, (member) => deficit(member));
     const excess = (member: number) => Math.max(0, has(member) - quota(member).high);
-    const free = Math.max(0, totalDeficit - indices(quotas).reduce((sum, m) => sum + excess(m), 0));
+    const free = Math.max(0, totalDeficit - sumOf(indices(quotas), (m) => excess(m)));
     makeBestTransfer(candidate, rng, {
       trials,
       spare: (member) =>

@@ -14,6 +14,7 @@
 
 import { asBuffer } from '../../../base/bytes.ts';
 import type { Disk, JobPace } from '../../../base/host/host.ts';
+import { sumBytes } from '../../../base/lists/sums.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import { runMerge } from '../merge/paced-merge.ts';
 import { TableSources } from '../merge/table-source.ts';
@@ -23,7 +24,6 @@ import { openTable } from '../sstable/table-reader.ts';
 import { corruption } from '../storage-errors.ts';
 import { restoreTableInfo, type TableInfo, type TableKey, tableName } from '../table-entry.ts';
 import { openValueFile } from '../values/value-file.ts';
-import { bytesOf } from './compaction-plan.ts';
 import { type OutputRequest, type Outputs, OutputTables } from './output-tables.ts';
 
 export interface CompactionJob extends OutputRequest {
@@ -80,8 +80,8 @@ export async function runCompaction(
       return { kind: 'cancelled' };
     }
     const entriesDropped = replaced + outputs.dropped;
-    const bytesRead = bytesOf(job.inputs) + outputs.valueBytesRead;
-    const bytesWritten = bytesOf(written.tables) + written.moved.bytesWritten;
+    const bytesRead = sumBytes(job.inputs) + outputs.valueBytesRead;
+    const bytesWritten = sumBytes(written.tables) + written.moved.bytesWritten;
     const { bytesStripped } = stripper;
     return { kind: 'done', ...written, entriesDropped, bytesRead, bytesWritten, bytesStripped };
   } catch (error) {

@@ -36,9 +36,9 @@
 // counts each removal as an average last-level entry, because that is what the removal may free.
 
 import { assert } from '../../../base/assert.ts';
+import { sumBytes, sumOf } from '../../../base/lists/sums.ts';
 import type { TableInfo, TableKey } from '../table-entry.ts';
 import { type Level, TableLevels } from '../table-levels.ts';
-import { bytesOfUses } from '../values/value-pointer.ts';
 import {
   bytesWithin,
   contains,
@@ -189,7 +189,7 @@ function tierStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefine
 
 function isBetter(step: Step, other: Step | undefined): boolean {
   if (other === undefined || step.urgency > other.urgency) return true;
-  return step.urgency === other.urgency && bytesOf(step.inputs) < bytesOf(other.inputs);
+  return step.urgency === other.urgency && sumBytes(step.inputs) < sumBytes(other.inputs);
 }
 
 /**
@@ -205,7 +205,7 @@ function groupSimilarRuns(
   const groups: (readonly TableInfo[])[][] = [];
   let tierBefore: number | undefined;
   for (const run of column) {
-    const bytes = run.reduce((sum, table) => sum + bytesWithin(table, region), 0);
+    const bytes = sumOf(run, (table) => bytesWithin(table, region));
     const tier = Math.round(Math.log(bytes) / Math.log(fanOut));
     if (tier === tierBefore) groups.at(-1)?.push(run);
     else groups.push([run]);
@@ -228,7 +228,7 @@ function bottomStep(stacks: TableStacks, options: PlanOptions): Step | undefined
     if (above.length === 0) continue;
     const inputs = [...above, ...stacks.lastIn(region)];
     // Prefer regions with much data above the last level and little data in it.
-    const share = stacks.weightOf(above) / bytesOf(inputs);
+    const share = stacks.weightOf(above) / sumBytes(inputs);
     const step: Step = { kind: 'bottom', inputs, urgency, region };
     if (share > (best?.share ?? 0)) best = { step, share };
   }
@@ -257,7 +257,7 @@ function planSplit(
 ): CompactionPlan | undefined {
   const { tableBytesTarget } = options;
   if (region === undefined || region.to - region.from === 1) return undefined;
-  if (bytesOf(inputs) <= STEP_TABLES_MAX * tableBytesTarget) return undefined;
+  if (sumBytes(inputs) <= STEP_TABLES_MAX * tableBytesTarget) return undefined;
   const table = stacks.oldestAcross(region);
   const tables = [...new Set([table, ...inputs])];
   const regions = halvesOf(region)
@@ -286,7 +286,7 @@ export function planOutputs(
     return { from: keyAt(region.from), level, isBottom };
   });
   const tableBytesMax = 2 * tableBytesTarget;
-  const spare = 2 * Math.ceil(bytesOf(inputs) / tableBytesMax);
+  const spare = 2 * Math.ceil(sumBytes(inputs) / tableBytesMax);
   return {
     kind,
     inputs,
@@ -345,11 +345,11 @@ export class TableStacks {
     this.#upperLevels = this.#levels.filter(({ level }) => level < lastLevel).reverse();
     this.#last = this.#levels.find(({ level }) => level === lastLevel);
     this.last = this.#last?.tables ?? [];
-    this.lastBytes = bytesOf(this.last);
-    const lastEntries = this.last.reduce((sum, { entries }) => sum + entries, 0);
+    this.lastBytes = sumBytes(this.last);
+    const lastEntries = sumOf(this.last, ({ entries }) => entries);
     this.#lastEntryBytes = bytesWithValuesOf(this.last) / Math.max(1, lastEntries);
     this.above = sound.filter(({ level }) => level < lastLevel);
-    this.aboveBytes = bytesOf(this.above);
+    this.aboveBytes = sumBytes(this.above);
     const upperRegions = distinctRegionsOf(this.above.filter(({ level }) => level > 0));
     this.upperColumns = upperRegions.map((region) => ({ region, column: this.columnOf(region) }));
   }
@@ -404,7 +404,7 @@ export class TableStacks {
    * entry for each removal.
    */
   weightOf(tables: readonly TableInfo[]): number {
-    const removals = tables.reduce((sum, table) => sum + table.removals, 0);
+    const removals = sumOf(tables, (table) => table.removals);
     return bytesWithValuesOf(tables) + removals * this.#lastEntryBytes;
   }
 
@@ -443,13 +443,9 @@ export function tablesOf(runs: Column): TableInfo[] {
   return ([] as TableInfo[]).concat(...runs);
 }
 
-export function bytesOf(tables: readonly TableInfo[]): number {
-  return tables.reduce((sum, { bytes }) => sum + bytes, 0);
-}
-
 /** Returns the size of the tables plus the large values that they refer to. */
 export function bytesWithValuesOf(tables: readonly TableInfo[]): number {
-  return bytesOf(tables) + valueBytesOf(tables);
+  return sumBytes(tables) + valueBytesOf(tables);
 }
 
 /** A table may refer to thousands of value files, so its sum is computed once. */
@@ -460,7 +456,7 @@ export function valueBytesOf(tables: readonly TableInfo[]): number {
   let sum = 0;
   for (const table of tables) {
     if (table.values.length === 0) continue;
-    sum += valueBytesByTable.getOrInsertComputed(table, ({ values }) => bytesOfUses(values));
+    sum += valueBytesByTable.getOrInsertComputed(table, ({ values }) => sumBytes(values));
   }
   return sum;
 }

@@ -18,6 +18,7 @@
 
 import { hasCode } from '../../../base/errors.ts';
 import type { Host, Job } from '../../../base/host/host.ts';
+import { sumBytes } from '../../../base/lists/sums.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import { faultOf } from '../disk-fault.ts';
 import type { RemovalRetention } from '../engine.ts';
@@ -30,7 +31,6 @@ import type { LiveTable } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { CompactionDone, CompactionJob, CompactionResult } from './compaction-job.ts';
 import {
-  bytesOf,
   bytesWithValuesOf,
   type CompactionPlan,
   type PlanOptions,
@@ -286,7 +286,7 @@ export class Compactor {
    * `bytesMax` leaves enough room.
    */
   #hasRoomFor({ plan, filesToEvacuate }: CompactionStep): boolean {
-    const { inputs, neededBytes = bytesOf(inputs) } = plan;
+    const { inputs, neededBytes = sumBytes(inputs) } = plan;
     const { bytesMax, freeingBytesMax } = this.#dependencies;
     const roomBytes = plan.kind === 'dropped' ? freeingBytesMax() : bytesMax();
     return neededBytes + bytesToMove(inputs, filesToEvacuate) <= roomBytes;
@@ -298,7 +298,7 @@ export class Compactor {
    */
   #logMissingSpace(waiting: CompactionStep | undefined): void {
     if (waiting !== undefined && !this.#isWaitingForSpace) {
-      const neededBytes = bytesOf(waiting.plan.inputs);
+      const neededBytes = sumBytes(waiting.plan.inputs);
       this.#dependencies.host.log.warn('compaction-waits-for-space', { neededBytes });
     }
     this.#isWaitingForSpace = waiting !== undefined;

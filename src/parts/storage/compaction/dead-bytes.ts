@@ -15,6 +15,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
+import { sumBytes, sumOf } from '../../../base/lists/sums.ts';
 import {
   type MaybePromise,
   mapInTurn,
@@ -245,7 +246,7 @@ export class DeadBytesEstimator {
       const { visible } = this.#tables.drops;
       const isDropped = ({ key }: SamplePoint) => visible.hides(key, info.droppedUpTo);
       const all = decodeSample(sample);
-      const dropped = all.filter(isDropped).reduce((sum, { bytes }) => sum + bytes, 0);
+      const dropped = sumBytes(all.filter(isDropped));
       const points = all.filter((point) => !isDropped(point));
       const obsolete = mapInTurn(points, ({ key }) => {
         const hash = hashOfTableKey(key);
@@ -280,7 +281,7 @@ export class DeadBytesEstimator {
 
 /** Estimates the share of a table's bytes that `entries` newer entries replace, at worst. */
 function replaceableShareOf(info: TableInfo, entries: number): number {
-  const values = info.values.reduce((sum, use) => sum + use.values, 0);
+  const values = sumOf(info.values, (use) => use.values);
   const valueBytes = valueBytesOf([info]);
   const ofValues = values === 0 ? 0 : valueBytes * Math.min(1, entries / values);
   return (ofValues + (info.bytes * entries) / info.entries) / (info.bytes + valueBytes);

@@ -9,10 +9,11 @@
 // Overwrites make a file cheaper to clean the longer it waits, but a drop does not. So these steps
 // are due at a far smaller share of dead bytes than those of reclaim-plan.ts and relocation.ts.
 
+import { sumBytes, sumOf } from '../../../base/lists/sums.ts';
 import type { DropMap } from '../drop-map.ts';
 import type { TableInfo } from '../table-entry.ts';
 import type { TableInfos } from '../tables/table-set.ts';
-import { bytesOf, type CompactionPlan, planRewrite } from './compaction-plan.ts';
+import { type CompactionPlan, planRewrite } from './compaction-plan.ts';
 import { spanOf } from './key-region.ts';
 import { type DeadBytes, estimateNeededBytes } from './reclaim-plan.ts';
 import {
@@ -83,8 +84,8 @@ export function findDroppedFiles(
 ): ValueFileInfo[] {
   const droppedOf = ({ number }: ValueFileInfo) => droppedBytes?.get(number) ?? 0;
   const due = files.filter((file) => droppedOf(file) >= shareMin * file.bytes);
-  const freedBytes = due.reduce((sum, file) => sum + droppedOf(file), 0);
-  const tableBytes = bytesOf(sound.filter(({ values }) => values.length > 0));
+  const freedBytes = sumOf(due, (file) => droppedOf(file));
+  const tableBytes = sumBytes(sound.filter(({ values }) => values.length > 0));
   return freedBytes >= shareMin * tableBytes ? due : [];
 }
 
@@ -95,7 +96,7 @@ export function chooseBatch(
   roomBytes: number,
 ): MovableFile[] {
   const users = findUsers(sound, files);
-  const preferredBytes = MOVED_PER_TABLE_BYTE * bytesOf(users);
+  const preferredBytes = MOVED_PER_TABLE_BYTE * sumBytes(users);
   const valueRoomBytes = roomBytes - findLargestBytes(users);
   const fitting = files.filter(({ liveBytes }) => liveBytes <= valueRoomBytes);
   // At least half of the room is left to the tables and to other compactions.

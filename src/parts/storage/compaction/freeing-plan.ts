@@ -14,9 +14,9 @@
 //
 // Each step leaves less data or smaller tables above the last level, so the process terminates.
 
+import { sumBytes, sumOf } from '../../../base/lists/sums.ts';
 import type { TableInfo } from '../table-entry.ts';
 import {
-  bytesOf,
   type CompactionPlan,
   type PlanOptions,
   planOutputs,
@@ -88,7 +88,7 @@ function mergeStep(stacks: TableStacks, roomBytes: number): Step | undefined {
     if (!isDue) continue;
     const inputs = [...above, ...below];
     const share = entriesOf(above) / entriesOf(inputs);
-    if (bytesOf(inputs) <= roomBytes && share > (best?.share ?? 0)) best = { inputs, share };
+    if (sumBytes(inputs) <= roomBytes && share > (best?.share ?? 0)) best = { inputs, share };
   }
   return best && { kind: 'bottom', inputs: best.inputs, urgency: 1 };
 }
@@ -146,5 +146,5 @@ function mayFree(above: readonly TableInfo[], below: readonly TableInfo[]): bool
 }
 
 function entriesOf(tables: readonly TableInfo[]): number {
-  return tables.reduce((sum, { entries }) => sum + entries, 0);
+  return sumOf(tables, ({ entries }) => entries);
 }

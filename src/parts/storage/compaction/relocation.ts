@@ -18,10 +18,11 @@
 // u'), about half a byte, is moved per byte written. For u = 0.5 the cost is a quarter of a byte,
 // but the files use more space. An idle or crowded node evacuates sooner (drop-reclaimer.ts).
 
+import { sumBytes, sumOf } from '../../../base/lists/sums.ts';
 import type { TableInfo } from '../table-entry.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
 import { sumBytesByFile } from '../values/value-pointer.ts';
-import { bytesOf, type CompactionPlan, planRewrite, valueBytesOf } from './compaction-plan.ts';
+import { type CompactionPlan, planRewrite, valueBytesOf } from './compaction-plan.ts';
 import { DEAD_SHARES } from './reclaim-plan.ts';
 
 /** A value file that tables refer to. */
@@ -68,7 +69,7 @@ export function hasMuchGarbage(
   files: readonly ValueFileInfo[],
   shareMax: number = GARBAGE_SHARE_MAX,
 ): boolean {
-  const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
+  const bytes = sumBytes(files);
   return bytes - valueBytesOf(tables) > shareMax * bytes;
 }
 
@@ -86,11 +87,11 @@ export function planRelocation(
   const garbageBytes = garbageBytesOf(candidates);
   if (garbageBytes <= GARBAGE_SHARE_MAX * (liveBytes + garbageBytes)) return undefined;
   const sparse = candidates.filter((file) => liveShareOf(file) < 1 - GARBAGE_SHARE_MAX);
-  const filesToEvacuate = takeEmptiest(sparse, ROOM_SHARE * (liveBytes + bytesOf(sound)));
+  const filesToEvacuate = takeEmptiest(sparse, ROOM_SHARE * (liveBytes + sumBytes(sound)));
   const numbers = new Set(filesToEvacuate.map(({ number }) => number));
   const users = findUsers(sound, filesToEvacuate);
   const isWorthIt =
-    garbageBytesOf(filesToEvacuate) >= liveBytesOf(filesToEvacuate) + bytesOf(users);
+    garbageBytesOf(filesToEvacuate) >= liveBytesOf(filesToEvacuate) + sumBytes(users);
   const urgency = garbageBytes / liveBytes / (GARBAGE_SHARE_MAX / (1 - GARBAGE_SHARE_MAX));
   return { files: numbers, plan: isWorthIt ? planOf(users, numbers, urgency) : undefined };
 }
@@ -193,9 +194,9 @@ function liveShareOf({ bytes, liveBytes }: MovableFile): number {
 }
 
 export function liveBytesOf(files: readonly MovableFile[]): number {
-  return files.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
+  return sumOf(files, ({ liveBytes }) => liveBytes);
 }
 
 function garbageBytesOf(files: readonly MovableFile[]): number {
-  return files.reduce((sum, { bytes, liveBytes }) => sum + bytes - liveBytes, 0);
+  return sumOf(files, ({ bytes, liveBytes }) => bytes - liveBytes);
 }

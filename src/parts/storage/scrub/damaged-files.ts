@@ -4,6 +4,7 @@
 import { assert } from '../../../base/assert.ts';
 import { type Clock, sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { sumBytes } from '../../../base/lists/sums.ts';
 import type { DamageControl, KnownDamage, Written } from '../engine.ts';
 import type { Change, EngineKey, SpaceUse } from '../engine-key.ts';
 import type { LayeredView } from '../layered-view.ts';
@@ -12,7 +13,7 @@ import { damageOf, type Table } from '../sstable/table-reader.ts';
 import { diskFull, isCorruption } from '../storage-errors.ts';
 import { engineKeyOf, POINTER, REMOVAL, type TableEntry, type TableFile } from '../table-entry.ts';
 import type { TableStore } from '../tables/table-store.ts';
-import { bytesOfUses, decodePointer, recordBytesOf } from '../values/value-pointer.ts';
+import { decodePointer, recordBytesOf } from '../values/value-pointer.ts';
 
 type SlotAt = Omit<EngineKey, 'key'>;
 
@@ -74,7 +75,7 @@ export class DamagedFiles implements DamageControl {
   get hasRoomForValues(): boolean {
     const { bytesMax, tables } = this.#dependencies;
     const bytesLeft = tables.set.infos.suspects.reduce((sum, info) => {
-      return sum + bytesOfUses(info.values) - (this.#copiedValueBytes.get(info) ?? 0);
+      return sum + sumBytes(info.values) - (this.#copiedValueBytes.get(info) ?? 0);
     }, 0);
     return bytesLeft <= 0 || 2 * bytesLeft <= bytesMax();
   }

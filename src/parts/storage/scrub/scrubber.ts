@@ -18,6 +18,7 @@
 
 import { messageOf } from '../../../base/errors.ts';
 import type { Host } from '../../../base/host/host.ts';
+import { sumBytes } from '../../../base/lists/sums.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import type { ScrubStats } from '../engine.ts';
 import type { DamageFinding } from '../health/damage-findings.ts';
@@ -274,10 +275,6 @@ export function nextStep(
   const [first, ...rest] = left;
   if (first === undefined) return { kind: 'end', dueMs: pass.beganMs + periodMs };
   const file = rest.reduce((lowest, each) => (each.number < lowest.number ? each : lowest), first);
-  const dueMs = pass.beganMs + periodMs * (1 - bytesOf(left) / bytesOf(older));
+  const dueMs = pass.beganMs + periodMs * (1 - sumBytes(left) / sumBytes(older));
   return { kind: 'file', file, dueMs };
-}
-
-function bytesOf(files: readonly NumberedFile[]): number {
-  return files.reduce((sum, { bytes }) => sum + bytes, 0);
 }

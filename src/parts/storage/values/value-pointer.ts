@@ -163,10 +163,6 @@ export class UseCounter {
   }
 }
 
-export function bytesOfUses(uses: readonly ValueUse[]): number {
-  return uses.reduce((sum, { bytes }) => sum + bytes, 0);
-}
-
 /** Adds the bytes of the uses to the sum of each value file. */
 export function sumBytesByFile(
   uses: readonly ValueUse[],
