@@ -11,11 +11,6 @@ export function thenOrNow<T, Result>(
   return value instanceof Promise ? value.then(act) : act(value);
 }
 
-/** Calls `act` immediately. An error that it throws rejects the promise. */
-export function callAsPromise<Result>(act: () => MaybePromise<Result>): Promise<Result> {
-  return new Promise((resolve) => resolve(act()));
-}
-
 /** Like map(), but awaits each result that is a promise before it takes the next item. */
 export function mapInTurn<T, Result>(
   items: readonly T[],

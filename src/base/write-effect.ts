@@ -21,6 +21,4 @@ export interface ElementChanges {
   readonly isCleared: boolean;
   /** The changes in the order of the commands. Removals may be left out. */
   readonly elements: readonly ElementChange[];
-  /** Whether the expiry was set, even if to the time that it had before. */
-  readonly setsExpiry?: boolean | undefined;
 }

@@ -24,19 +24,12 @@ const GROWTH_BYTES_MIN = 12 * MIB;
 const MARKING_TRIGGER_BYTES = 66 * MIB;
 /** The longest delay that the flags of the memory reducer accept: 24 days. */
 const REDUCER_DELAY_MS = 2 ** 31 - 1;
-/** By default, the memory reducer does not run before this time. */
-const REDUCER_START_SECONDS = 8;
 
 /** Disables V8's memory reducer for all threads, each of which then needs a HeapShrinker. */
 export function disableMemoryReducer(): void {
   // `--no-memory-reducer` would take effect only when a process starts.
-  if (Number.parseFloat(process.versions.v8) >= 14.6) {
-    setFlagsFromString(`--memory-reducer-delay-ms=${REDUCER_DELAY_MS}`);
-    setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${REDUCER_DELAY_MS}`);
-  } else if (process.uptime() < REDUCER_START_SECONDS) {
-    // An earlier V8 has a fixed delay. It aborts if this limit is lowered while the reducer runs.
-    setFlagsFromString('--memory-reducer-gc-count=0');
-  }
+  setFlagsFromString(`--memory-reducer-delay-ms=${REDUCER_DELAY_MS}`);
+  setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${REDUCER_DELAY_MS}`);
 }
 
 /**

@@ -198,8 +198,7 @@ function edit(editor: TableEditor, step: Step): KeyState {
     return { ...expiry, floor, deleteTime: isDelete ? item.time : deleteTime, expiresAt: 0 };
   }
   const type = entryTypeOf(write);
-  const isSetting =
-    write.effect === 'expire' || changes?.setsExpiry || expiresAt !== expiry.expiresAt;
+  const isSetting = write.effect === 'expire' || expiresAt !== expiry.expiresAt;
   const expiryTime = isSetting ? item.time : expiry.expiryTime;
   if (editInPlace(editor, step, type)) {
     const firstExpiryTime = expiry.firstExpiryTime || (expiryTime === 0 ? 0 : item.time);

@@ -7,13 +7,13 @@ import {
   refuseLargeAllocations,
 } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
+import { messageBytes } from '../../../test/support/replication/test-gossip-net.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import {
   BROKEN_LINKS_MAX,
   type GossipMessage,
   type Heartbeat,
   IDLE,
-  messageBytes,
   readGossip,
   writeGossip,
 } from './gossip-message.ts';

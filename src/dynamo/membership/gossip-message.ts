@@ -280,16 +280,6 @@ function encodeLag(member: number, { node, seconds }: ReportedLag): Heartbeat {
   };
 }
 
-export function messageBytes(message: GossipMessage): number {
-  let bytes = MESSAGE_OVERHEAD_BYTES;
-  const stamps = message.kind === 'digest' ? message.stamps : [];
-  const wanted = message.kind === 'answer' ? message.wanted : stamps;
-  for (const stamp of wanted) bytes += stampBytes(stamp);
-  if (message.kind === 'digest') return bytes;
-  for (const heartbeat of message.heartbeats) bytes += heartbeatBytes(heartbeat);
-  return bytes;
-}
-
 function writeStamps(w: ByteWriter, stamps: readonly Stamp[]): void {
   w.varint(stamps.length);
   for (const stamp of stamps) writeStamp(w, stamp);

@@ -4,15 +4,9 @@ import * as fc from 'fast-check';
 import {
   GossipNet,
   type GossipNetOptions,
-} from '../../../test/support/replication/test-gossip-net.ts';
-import {
-  type Heartbeat,
-  heartbeatBytes,
-  IDLE,
-  isLater,
   messageBytes,
-  stampBytes,
-} from './gossip-message.ts';
+} from '../../../test/support/replication/test-gossip-net.ts';
+import { type Heartbeat, heartbeatBytes, IDLE, isLater, stampBytes } from './gossip-message.ts';
 import { GOSSIP_PRESETS, type GossipPreset } from './gossip-preset.ts';
 import { MemberTable } from './member-table.ts';
 

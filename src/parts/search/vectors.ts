@@ -20,7 +20,7 @@ const scratch = new DataView(new ArrayBuffer(4));
 export const ELEMENT_TYPES = {
   FLOAT32: { bytes: 4, read: (view, at) => view.getFloat32(at, true) },
   FLOAT64: { bytes: 8, read: (view, at) => view.getFloat64(at, true) },
-  FLOAT16: { bytes: 2, read: (view, at) => decodeHalfFloat(view.getUint16(at, true)) },
+  FLOAT16: { bytes: 2, read: (view, at) => view.getFloat16(at, true) },
   BFLOAT16: { bytes: 2, read: (view, at) => decodeBrainFloat(view.getUint16(at, true)) },
   INT8: { bytes: 1, read: (view, at) => view.getInt8(at) },
   UINT8: { bytes: 1, read: (view, at) => view.getUint8(at) },
@@ -30,15 +30,6 @@ export interface VectorSpace {
   readonly elementType: keyof typeof ELEMENT_TYPES;
   readonly dimensions: number;
   readonly metric: (typeof METRICS)[number];
-}
-
-/** IEEE 754 binary16 has a sign, five bits of exponent, and ten bits of fraction. */
-function decodeHalfFloat(bits: number): number {
-  const sign = bits & 0x8000 ? -1 : 1;
-  const exponent = (bits >> 10) & 0x1f;
-  const fraction = bits & 0x3ff;
-  if (exponent === 0x1f) return fraction === 0 ? sign * Number.POSITIVE_INFINITY : Number.NaN;
-  return sign * (exponent === 0 ? 2 * fraction : 0x400 + fraction) * 2 ** (exponent - 25);
 }
 
 /** A bfloat16 is the upper half of a float32. */

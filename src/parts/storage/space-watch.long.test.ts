@@ -10,7 +10,6 @@ import {
 } from '../../../test/support/storage/test-engine.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { hasCode, type KvorumError } from '../../base/errors.ts';
-import { callAsPromise } from '../../base/maybe-promise.ts';
 import type { Engine } from './engine.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
 import {
@@ -141,7 +140,7 @@ test('the error reports the free space, the reserve and what to do', async () =>
   const server = new TestServer();
   server.machine.directory.setCapacity(10_000);
   const engine = await server.restart(OPTIONS);
-  const refusal = await callAsPromise(() => engine.write([put('a', 'x')])).catch((error) => error);
+  const refusal = await Promise.try(() => engine.write([put('a', 'x')])).catch((error) => error);
   ok(isLow(refusal), String(refusal));
   match(
     refusal.message,

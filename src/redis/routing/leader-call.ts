@@ -19,7 +19,7 @@ import { assert } from '../../base/assert.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { sleep } from '../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { callAsPromise, type MaybePromise } from '../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import {
   type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
@@ -246,7 +246,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     const { runDirectly } = this.#work;
     return runDirectly
       ? runInTurn(this.call, runDirectly)
-      : callAsPromise(() => this.#explain(refusal));
+      : Promise.try(() => this.#explain(refusal));
   }
 
   #send(receiver?: ReplyReceiver): MaybePromise<Reply> {
@@ -340,7 +340,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   async #submitWaiter(submit: SubmitWaiter): Promise<void> {
     const { keyspace, slot, transaction } = this;
     const isReadOnly = this.#isReadOnly;
-    const waiting = callAsPromise(() => submit({ keyspace, slot, transaction, isReadOnly }));
+    const waiting = Promise.try(() => submit({ keyspace, slot, transaction, isReadOnly }));
     this.onOutcome(await waiting.catch((error) => ({ kind: 'failed', error }) as const));
   }
 

@@ -3,7 +3,14 @@
 // seed determines the whole run.
 
 import { GOSSIP_TICK_MS, Gossip, type Outgoing } from '../../../src/dynamo/membership/gossip.ts';
-import { IDLE, type Load, messageBytes } from '../../../src/dynamo/membership/gossip-message.ts';
+import {
+  type GossipMessage,
+  heartbeatBytes,
+  IDLE,
+  type Load,
+  MESSAGE_OVERHEAD_BYTES,
+  stampBytes,
+} from '../../../src/dynamo/membership/gossip-message.ts';
 import type { GossipPreset } from '../../../src/dynamo/membership/gossip-preset.ts';
 
 export interface GossipNetOptions {
@@ -134,4 +141,15 @@ export class GossipNet {
   #chance(rate: number): boolean {
     return rate > 0 && this.#options.rng(RANDOM_RESOLUTION) < rate * RANDOM_RESOLUTION;
   }
+}
+
+/** Returns the size that the member table assumes for a message. */
+export function messageBytes(message: GossipMessage): number {
+  let bytes = MESSAGE_OVERHEAD_BYTES;
+  const stamps = message.kind === 'digest' ? message.stamps : [];
+  const wanted = message.kind === 'answer' ? message.wanted : stamps;
+  for (const stamp of wanted) bytes += stampBytes(stamp);
+  if (message.kind === 'digest') return bytes;
+  for (const heartbeat of message.heartbeats) bytes += heartbeatBytes(heartbeat);
+  return bytes;
 }

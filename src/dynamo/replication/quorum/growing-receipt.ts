@@ -9,14 +9,12 @@ import type { WriteQuorum } from './write-quorum.ts';
 export class GrowingReceipt implements WriteReceipt {
   readonly durability: Durability;
   readonly epoch: number;
-  readonly token: number | undefined;
   readonly #quorum: WriteQuorum;
   readonly #view: ClusterView;
   /** The promise behind `settled`. Allocated on first use, because few callers wait for it. */
   #settled: PromiseWithResolvers<void> | undefined;
 
-  constructor(quorum: WriteQuorum, durability: Durability, view: ClusterView, token?: number) {
-    this.token = token;
+  constructor(quorum: WriteQuorum, durability: Durability, view: ClusterView) {
     this.durability = durability;
     this.epoch = view.epoch;
     this.#quorum = quorum;

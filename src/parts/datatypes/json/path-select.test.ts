@@ -2,12 +2,13 @@ import { equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
+import { finish } from '../steps.ts';
 import { parseJson } from './parser.ts';
 import { PathBudget } from './path-budget.ts';
-import { PATH_LENGTH_MAX, PathSyntaxError, parsePath } from './path-parser.ts';
-import { selectInSteps, selectValues } from './path-select.ts';
+import { type JsonPath, PATH_LENGTH_MAX, PathSyntaxError, parsePath } from './path-parser.ts';
+import { selectInSteps } from './path-select.ts';
 import { printJson } from './printer.ts';
-import { JsonError } from './value.ts';
+import { type Json, JsonError } from './value.ts';
 
 const SHOP = parseJson(
   Buffer.from(`{
@@ -72,6 +73,11 @@ const CASES: Readonly<Record<string, string>> = {
   '$.a-b[?(@ > 1)]': '[2,3]',
   '$.limit[?(@ < 20)]': '[12]',
 };
+
+/** Throws JsonError if the path is too costly. */
+function selectValues(path: JsonPath, root: Json): Json[] {
+  return finish(selectInSteps(path.segments, root)).map(({ value }) => value);
+}
 
 test('paths select the expected values', () => {
   for (const [path, expected] of Object.entries(CASES)) {

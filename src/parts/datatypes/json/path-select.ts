@@ -6,9 +6,9 @@
 // - `false` is less than `true`.
 
 import { checkHeld } from '../command-memory.ts';
-import { finish, type Steps } from '../steps.ts';
+import type { Steps } from '../steps.ts';
 import { PathBudget } from './path-budget.ts';
-import type { JsonPath, Operator, Segment, Selector, Slice, Term, Test } from './path-parser.ts';
+import type { Operator, Segment, Selector, Slice, Term, Test } from './path-parser.ts';
 import { compileRegex, type Regex } from './regex.ts';
 import { type Container, isContainer, isEqual, isNumber, type Json, sizeOf } from './value.ts';
 
@@ -25,11 +25,6 @@ type Comparison = Extract<Test, { readonly kind: Operator }>;
 
 /** Starting a test or a query costs as much as this many visits. */
 const TEST_WORK = 4;
-
-/** Throws JsonError if the path is too costly. */
-export function selectValues(path: JsonPath, root: Json): Json[] {
-  return finish(selectInSteps(path.segments, root)).map(({ value }) => value);
-}
 
 export function selectInSteps(
   segments: readonly Segment[],

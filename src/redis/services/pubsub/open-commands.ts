@@ -8,7 +8,7 @@
 
 import type { Clock, Timer } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { callAsPromise, type MaybePromise } from '../../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Store } from '../../../cluster/node/store.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { toSlotId } from '../../commands/key-rank.ts';
@@ -204,7 +204,7 @@ export class OpenCommands {
 
   async #readOnLeader(keyspace: KeyspaceNumber, key: Buffer): Promise<void> {
     const request = { keyspace, key: Buffer.from(key), ranges: [], stream: {} };
-    await callAsPromise(() => this.#store.get(request));
+    await Promise.try(() => this.#store.get(request));
     await this.#whenTickEnds();
   }
 

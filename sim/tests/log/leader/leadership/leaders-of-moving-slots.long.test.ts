@@ -5,7 +5,6 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { callAsPromise } from '../../../../../src/base/maybe-promise.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
 import { FILLING, SWITCHING } from '../../../../../src/cluster/topology/topology.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
@@ -107,7 +106,7 @@ test('a write that no read returned does not reappear from a pending replica', a
     network.setLink(from, to, { lossChance: isLost ? 1 : 0 });
   };
   world.node(LEADER).directory.failNextSync();
-  callAsPromise(async () => leader.write(put(key, 'second'))).catch(() => undefined);
+  Promise.try(async () => leader.write(put(key, 'second'))).catch(() => undefined);
   await world.runFor(5);
   cluster.crash(LEADER);
   network.onFrame = undefined;

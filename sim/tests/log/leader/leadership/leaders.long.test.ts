@@ -5,7 +5,6 @@ import { deepEqual, equal, notDeepEqual, ok, rejects } from 'node:assert/strict'
 import { test } from 'node:test';
 import { hasCode } from '../../../../../src/base/errors.ts';
 import type { NodeId } from '../../../../../src/base/ids.ts';
-import { callAsPromise } from '../../../../../src/base/maybe-promise.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { advanceClusterTime } from '../../../../cluster/cluster-time-lead.ts';
 import { findRoles, KEY, put, started, textOf } from '../../../../cluster/led-slot.ts';
@@ -298,9 +297,7 @@ test('a node rejects writes to a keyspace that is linearizable only on its peers
   await world.settle(cluster.start('n3'));
   const outcomes = new Set<string>();
   for (let i = 0; i < 50 && !outcomes.has('refused'); i++) {
-    const writing = callAsPromise(async () =>
-      node('n3').write(put(Buffer.from(`k${i}`), 'stolen')),
-    );
+    const writing = Promise.try(async () => node('n3').write(put(Buffer.from(`k${i}`), 'stolen')));
     outcomes.add(await world.settle(writing.then(({ kind }) => kind).catch(() => 'refused')));
     await world.runFor(10);
   }
