@@ -27,7 +27,7 @@ export { ChangeView } from './change-view.ts';
 export type { DiskFault } from './disk-fault.ts';
 export { KeySpan, type ScanRange, type SlotRange } from './engine-key.ts';
 export type { MemoryBudget } from './memory-budget.ts';
-export { isCorruption } from './storage-errors.ts';
+export { ignoreCorruption, isCorruption } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, TABLE_KEY_PREFIX_BYTES, VALUE } from './table-entry.ts';
 
 /**

@@ -25,6 +25,11 @@ export function isCorruption(error: unknown): error is KvorumError {
   );
 }
 
+/** For catch(): turns corruption into undefined, and throws any other error. */
+export function ignoreCorruption(error: unknown): undefined {
+  if (!isCorruption(error)) throw error;
+}
+
 /**
  * Resolves with the opened file, or with the CORRUPTION error that prevents opening it. A failed
  * disk read is retried once. Rejects with any other error.

@@ -43,7 +43,7 @@ import { fanOut } from '../../../base/fan-out.ts';
 import { sleep, type Timer } from '../../../base/host/host.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
-import { isCorruption, type KnownDamage } from '../../../parts/storage/engine.ts';
+import { ignoreCorruption, type KnownDamage } from '../../../parts/storage/engine.ts';
 import type { Change, Digest } from '../../../parts/storage/engine-key.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
@@ -171,7 +171,7 @@ export class CorruptionRepairer {
       if (isSalvaged && isSalvageEnough) salvaged.push(slot);
       else if (isSalvaged || !damage.mayBeHalfRepaired) {
         const survey = new SlotSurvey(this.#context, damage, at);
-        if (await unlessCorrupt(survey.read())) surveys.push(survey);
+        if (await survey.read().catch(ignoreCorruption)) surveys.push(survey);
       }
     });
     await this.#whenCurrent(keyspace, surveys, (current) => {
@@ -213,7 +213,7 @@ export class CorruptionRepairer {
       if (witness === undefined) return;
       const survey = new SlotSurvey(this.#context, damage, at);
       const copy = new RemoteCopy(this.#context, witness, at);
-      if (await unlessCorrupt(survey.read(copy))) surveys.push(survey);
+      if (await survey.read(copy).catch(ignoreCorruption)) surveys.push(survey);
     });
     let repaired = 0;
     await this.#whenCurrent(keyspace, surveys, (current) => {
@@ -254,7 +254,8 @@ export class CorruptionRepairer {
       await sleep(clock, 1);
       for (const survey of readable) {
         if (survey.isCurrent()) continue;
-        if (!(await unlessCorrupt(survey.catchUp().then(() => true)))) readable.delete(survey);
+        const caughtUp = survey.catchUp().then(() => true);
+        if (!(await caughtUp.catch(ignoreCorruption))) readable.delete(survey);
       }
     }
   }
@@ -444,16 +445,6 @@ export function dropSlots(
   const dropped = SlotSet.of(slots);
   replica.slots.drop(keyspace, dropped, source);
   syncPoints.forget(keyspace, dropped);
-}
-
-/** Resolves with false if the read finds further damage. */
-async function unlessCorrupt(reading: Promise<boolean>): Promise<boolean> {
-  try {
-    return await reading;
-  } catch (error) {
-    if (!isCorruption(error)) throw error;
-    return false;
-  }
 }
 
 function nameOf({ number }: Keyspace, slot: Slot): string {

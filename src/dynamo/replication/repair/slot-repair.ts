@@ -11,7 +11,7 @@ import { ByteReader } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { isCorruption } from '../../../parts/storage/engine.ts';
+import { ignoreCorruption } from '../../../parts/storage/engine.ts';
 import { PacedWindow } from '../../admission/paced-window.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
@@ -239,7 +239,8 @@ export class SlotRepair {
       const { slot, after, failures } = part;
       const changedSince = changes?.since.get(slot)?.own;
       const rest = { keyspace: keyspace.number, slot, after, last: undefined, changedSince };
-      const ours = await unlessCorrupt(readRange(this.#context, rest, REQUESTER_PORTIONS));
+      // Corruption in one slot must not stop the repair of other slots.
+      const ours = await readRange(this.#context, rest, REQUESTER_PORTIONS).catch(ignoreCorruption);
       if (ours === undefined) {
         incomplete.add(slot);
         continue;
@@ -273,7 +274,8 @@ export class SlotRepair {
     const { digestSeed, replica } = this.#context;
     const { changes, keyspace } = task;
     const at: SlotAt = { keyspace: keyspace.number, slot: sent.slot };
-    const unchanged = changes && (await unlessCorrupt(this.#readUnchanged(at, sent, compared)));
+    const unchanged =
+      changes && (await this.#readUnchanged(at, sent, compared).catch(ignoreCorruption));
     if (changes !== undefined && unchanged === undefined) {
       task.incomplete.add(sent.slot);
       return;
@@ -317,19 +319,6 @@ export class SlotRepair {
 /** Queues the keys that follow a range, unless the range ends with its slot. */
 function enqueueRest({ queue }: Task, slot: Slot, last: Buffer | undefined): void {
   if (last !== undefined) queue.push({ slot, after: last, failures: 0 });
-}
-
-/**
- * Resolves with undefined if the data is corrupt, because corruption in one slot must not stop the
- * repair of other slots.
- */
-async function unlessCorrupt<T>(reading: Promise<T>): Promise<T | undefined> {
-  try {
-    return await reading;
-  } catch (error) {
-    if (!isCorruption(error)) throw error;
-    return undefined;
-  }
 }
 
 export function emptyOutcome(): SlotRepairOutcome {

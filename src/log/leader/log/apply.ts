@@ -8,7 +8,7 @@ import { sleep } from '../../../base/host/host.ts';
 import { DeferredItems } from '../../../dynamo/local-data/key-loads.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
-import { isCorruption } from '../../../parts/storage/engine.ts';
+import { ignoreCorruption } from '../../../parts/storage/engine.ts';
 import { CommonSuffix, type Excerpt } from '../../../parts/storage/engine-key.ts';
 import type { Group } from './group.ts';
 import type { LogContext } from './log-context.ts';
@@ -122,6 +122,7 @@ export class Applier {
       const keyspace = epoch > view.epoch ? { ...known, isLinearizable: true } : known;
       const merged = replica.merge(keyspace, at, value.view(), options);
       if (!(merged instanceof Promise)) return undefined;
+      // The slot of an unreadable copy is rebuilt from the other replicas (corruption-repair.ts).
       const merging = merged.catch(ignoreCorruption);
       // Prevents an unhandled rejection: the promise is not awaited if a later object is rejected.
       merging.catch(() => undefined);
@@ -168,9 +169,4 @@ class ItemExcerpts {
 
 async function whenAll(merges: readonly Promise<unknown>[]): Promise<void> {
   await Promise.all(merges);
-}
-
-/** The slot of an unreadable copy is rebuilt from the other replicas (corruption-repair.ts). */
-function ignoreCorruption(error: unknown): undefined {
-  if (!isCorruption(error)) throw error;
 }

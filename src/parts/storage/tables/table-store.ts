@@ -25,7 +25,7 @@ import {
   type WritableFormat,
 } from '../sstable/sstable-format.ts';
 import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
-import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
+import { corruption, ignoreCorruption, openOrCorruption } from '../storage-errors.ts';
 import {
   engineKeyOf,
   hasEarlierFormat,
@@ -252,10 +252,7 @@ export class TableStore {
   repairManifest(): Promise<void> {
     return this.#changes.run(async () => {
       const { disk } = this.#host;
-      const found = await readManifest(disk).catch((error) => {
-        if (!isCorruption(error)) throw error;
-        return undefined;
-      });
+      const found = await readManifest(disk).catch(ignoreCorruption);
       if (found !== undefined) return;
       this.findings.record({ file: MANIFEST_NAME, why: 'it could not be read', foundBy: 'scrub' });
       await writeManifest(disk, this.#manifest);
