@@ -209,6 +209,13 @@ export function viewOf({ buffer, byteOffset, byteLength }: ArrayBufferView): Dat
   return new DataView(buffer, byteOffset, byteLength);
 }
 
+/** Adds up the bits of a 32-bit word in pairs, then in nibbles, then in bytes. */
+export function countOnes(word: number): number {
+  const pairs = (word - ((word >>> 1) & 0x55555555)) | 0;
+  const nibbles = (pairs & 0x33333333) + ((pairs >>> 2) & 0x33333333);
+  return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
+}
+
 /**
  * A range of a larger buffer. One object is reused for many ranges, which is cheaper than creating
  * views.

@@ -1,14 +1,7 @@
 // Counts, finds and combines bits, 32 at a time. As in Redis, bit 0 is the most significant bit of
 // the first byte.
 
-import { viewOf } from '../../../base/bytes.ts';
-
-/** Adds up the bits of a 32-bit word in pairs, then in nibbles, then in bytes. */
-function countOnes(word: number): number {
-  const pairs = word - ((word >>> 1) & 0x55555555);
-  const nibbles = (pairs & 0x33333333) + ((pairs >>> 2) & 0x33333333);
-  return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
-}
+import { countOnes, viewOf } from '../../../base/bytes.ts';
 
 /** Counts the 1 bits from `from` to `to`, both inclusive. */
 export function countOnesInRange(value: Buffer, from: number, to: number): number {

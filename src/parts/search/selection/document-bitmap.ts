@@ -1,6 +1,7 @@
 // A set of documents, as one bit for each document number. Combining two sets takes a few
 // microseconds for 100,000 documents, and reads none of them.
 
+import { countOnes } from '../../../base/bytes.ts';
 import type { Steps } from '../../datatypes/steps.ts';
 import { COSTS, type WorkMeter } from '../work-meter.ts';
 
@@ -70,7 +71,7 @@ export class DocumentBitmap {
   count(): number {
     const words = this.#words;
     let count = 0;
-    for (let at = 0; at < words.length; at++) count += countBits(words[at]!);
+    for (let at = 0; at < words.length; at++) count += countOnes(words[at]!);
     return count;
   }
 
@@ -118,11 +119,4 @@ function filterWord(word: number, firstNumber: number, test: (number: number) =>
 
 function findLowestBit(word: number): number {
   return WORD_BITS - 1 - Math.clz32(word & -word);
-}
-
-/** Adds neighboring bits, then pairs, then halves of bytes, and finally the four bytes. */
-function countBits(word: number): number {
-  const pairs = (word - ((word >>> 1) & 0x5555_5555)) | 0;
-  const halves = (pairs & 0x3333_3333) + ((pairs >>> 2) & 0x3333_3333);
-  return Math.imul((halves + (halves >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
 }

@@ -33,10 +33,6 @@ export class OpenFiles {
     assert(this.#countMax() >= 1, 'at least one file may be open');
   }
 
-  get count(): number {
-    return this.#count;
-  }
-
   /** Returns a file without opening it. */
   file(name: string): ImmutableFile {
     return new ImmutableFile(this, name);
