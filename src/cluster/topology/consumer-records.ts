@@ -1,8 +1,6 @@
 // The registered consumers of the change feed. They are part of the topology, so a node knows them
 // before it takes part in a purge or receives a slot, even if no consumer ever contacts that node.
 
-import { badBytes } from '../../base/bytes.ts';
-
 export interface ConsumerRecord {
   /**
    * The epoch of the registration. A consumer that is removed and registered again has a new id.
@@ -20,27 +18,13 @@ export interface ConsumerRecord {
 }
 
 /** In an encoded topology, the kind is a flag. */
-type EncodedConsumer = Omit<ConsumerRecord, 'kind'> & { readonly isOfIndexes?: true };
+export type EncodedConsumer = Omit<ConsumerRecord, 'kind'> & { readonly isOfIndexes?: true };
 
 export function encodeConsumer(consumer: ConsumerRecord): EncodedConsumer {
   const { kind, retentionMs, ...rest } = consumer;
   return { ...rest, ...(kind === 'index' && { isOfIndexes: true }), retentionMs };
 }
 
-function decodeConsumer({ isOfIndexes, ...rest }: EncodedConsumer): ConsumerRecord {
+export function decodeConsumer({ isOfIndexes, ...rest }: EncodedConsumer): ConsumerRecord {
   return isOfIndexes ? { ...rest, kind: 'index' } : rest;
-}
-
-/** Parses the field of an encoded topology. Throws BAD_BYTES. */
-export function parseConsumers(json: unknown): { consumers?: readonly ConsumerRecord[] } {
-  if (json === undefined) return {};
-  if (Array.isArray(json) && json.every(isConsumer)) return { consumers: json.map(decodeConsumer) };
-  throw badBytes('a consumer of a topology is invalid');
-}
-
-function isConsumer(json: unknown): json is EncodedConsumer {
-  const { id, name, user, database = 0, retentionMs, registeredMs } = Object(json);
-  const numbers = [id, database, retentionMs, registeredMs];
-  const hasNumbers = numbers.every((each) => Number.isSafeInteger(each) && each >= 0);
-  return hasNumbers && typeof name === 'string' && typeof user === 'string';
 }

@@ -2,21 +2,12 @@
 // libraries, so every node knows them. An index belongs to a database number, and so stays with
 // that number when SWAPDB exchanges the keys.
 
-import { badBytes } from '../../base/bytes.ts';
-
 export interface IndexRecord {
   readonly database: number;
   /** The arguments of FT.CREATE, beginning with the name, with one character for each byte. */
   readonly words: readonly string[];
   /** The other names of the index, sorted. Absent if it has none. No name is used twice. */
   readonly aliases?: readonly string[];
-}
-
-/** Parses the field of an encoded topology. Throws BAD_BYTES. */
-export function parseIndexes(json: unknown): { indexes?: readonly IndexRecord[] } {
-  if (json === undefined) return {};
-  if (Array.isArray(json) && json.every(isIndexRecord)) return { indexes: json };
-  throw badBytes('a search index of a topology is invalid');
 }
 
 export function nameOfIndex({ words }: IndexRecord): string {
@@ -45,14 +36,4 @@ export function withAlias(
 /** Returns a text that is the same for two records if and only if only their aliases differ. */
 export function formatIndexRecord({ database, words }: IndexRecord): string {
   return JSON.stringify([database, words]);
-}
-
-function isIndexRecord(json: unknown): json is IndexRecord {
-  const { aliases = [], database, words } = Object(json);
-  if (!Number.isSafeInteger(database) || database < 0) return false;
-  return isTextList(words) && words.length > 0 && isTextList(aliases);
-}
-
-function isTextList(json: unknown): json is string[] {
-  return Array.isArray(json) && json.every((each) => typeof each === 'string');
 }
