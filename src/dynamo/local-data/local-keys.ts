@@ -1,7 +1,8 @@
 // Counts the keys that this node stores.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { SlotSet, SlotSpan } from '../../base/slot-set.ts';
+import { sumOf } from '../../base/lists/sums.ts';
+import { SlotSet, type SlotSpan } from '../../base/slot-set.ts';
 import type { NodeEngine } from './node-engine.ts';
 
 interface CountContext {
@@ -16,12 +17,18 @@ export function countLocalKeys(
   keyspace: KeyspaceNumber,
   slots: SlotSet,
 ): number {
+  const stored = countStoredKeys(engine, keyspace, slots.spans());
+  return stored === 0 ? 0 : Math.max(0, stored - expiring.expiredIn(keyspace, slots));
+}
+
+/** Like countLocalKeys(), but includes the expired keys that are not erased yet. */
+export function countStoredKeys(
+  engine: Pick<NodeEngine, 'countIn' | 'digests'>,
+  keyspace: KeyspaceNumber,
+  spans: readonly SlotSpan[] = SlotSet.ALL.spans(),
+): number {
   if (engine.digests(keyspace) === undefined) return 0;
-  let sum = -expiring.expiredIn(keyspace, slots);
-  for (const { fromSlot, toSlot } of slots.spans()) {
-    sum += engine.countIn({ keyspace, fromSlot, toSlot });
-  }
-  return Math.max(0, sum);
+  return sumOf(spans, ({ fromSlot, toSlot }) => engine.countIn({ keyspace, fromSlot, toSlot }));
 }
 
 /**

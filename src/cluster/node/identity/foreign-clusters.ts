@@ -2,15 +2,11 @@
 // their messages takes effect. If this node may be a member of that cluster that has lost its disk,
 // it fetches their topology and acts as membership-claim.ts decides.
 
+import { sumOf } from '../../../base/lists/sums.ts';
+import { countStoredKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { ByteReader } from '../../../base/bytes.ts';
 import type { Clock, Log } from '../../../base/host/host.ts';
-import {
-  type Address,
-  haveSameOrigin,
-  SLOT_COUNT,
-  type Slot,
-  uuidFromBytes,
-} from '../../../base/ids.ts';
+import { type Address, haveSameOrigin, uuidFromBytes } from '../../../base/ids.ts';
 import type { NodeEngine } from '../../../dynamo/local-data/node-engine.ts';
 import type { GossipMessage } from '../../../dynamo/membership/gossip-message.ts';
 import { type FrameHeader, readMessage } from '../../../dynamo/protocol/wire/wire.ts';
@@ -43,7 +39,7 @@ export interface ForeignClustersDependencies {
   readonly log: Log;
   /** Sends a request for the topology, as a node without a UUID would. */
   readonly requestTopology: (from: Address) => void;
-  readonly engine: Pick<NodeEngine, 'countOf' | 'digests'>;
+  readonly engine: Pick<NodeEngine, 'countIn' | 'digests'>;
   /** Called at most once. The node rejects clients from then on, and must be closed. */
   readonly onRejoin: ((rejoin: Rejoin) => void) | undefined;
 }
@@ -108,12 +104,7 @@ export class ForeignClusters {
 
   #countKeys(): number {
     const { engine, map } = this.#dependencies;
-    let keys = 0;
-    for (const { number } of map.topology.keyspaces) {
-      if (engine.digests(number) === undefined) continue;
-      for (let slot = 0; slot < SLOT_COUNT; slot++) keys += engine.countOf(number, slot as Slot);
-    }
-    return keys;
+    return sumOf(map.topology.keyspaces, ({ number }) => countStoredKeys(engine, number));
   }
 
   listConditions(): OwnCondition[] {

@@ -1,6 +1,6 @@
 // Finds out whether the cluster has no keys. Its slots can then be placed in copysets for free.
 
-import { SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import { countStoredKeys } from '../../../../dynamo/local-data/local-keys.ts';
 import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { BOOLEAN, EMPTY } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
@@ -14,7 +14,7 @@ const RESPONSE_TIMEOUT_MS = 5_000;
 
 interface EmptyClusterDependencies {
   readonly map: ClusterMap;
-  readonly engine: Pick<NodeEngine, 'countOf' | 'digests'>;
+  readonly engine: Pick<NodeEngine, 'countIn' | 'digests'>;
   readonly servers: ServerLink;
 }
 
@@ -34,11 +34,5 @@ export function createEmptyClusterCheck(
 }
 
 function hasKeys({ engine, map }: EmptyClusterDependencies): boolean {
-  return map.topology.configured.some(({ number }) => {
-    if (engine.digests(number) === undefined) return false;
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (engine.countOf(number, slot) > 0) return true;
-    }
-    return false;
-  });
+  return map.topology.configured.some(({ number }) => countStoredKeys(engine, number) > 0);
 }

@@ -42,12 +42,6 @@ export interface LocalSize {
   readonly isPartial?: boolean;
 }
 
-interface Scan {
-  readonly size: Promise<LocalSize>;
-  /** The monotonic time until which the result is reused. */
-  validUntilMs: number;
-}
-
 interface KnownSize {
   readonly size: LocalSize;
   /** The monotonic time at the end of the scan. */
@@ -59,7 +53,8 @@ interface KnownSize {
 
 export class KeyspaceSizes {
   readonly #dependencies: KeyspaceSizesDependencies;
-  readonly #scans = new Map<KeyspaceNumber, Scan>();
+  /** By keyspace, the monotonic time before which no scan starts. */
+  readonly #nextScanMs = new Map<KeyspaceNumber, number>();
   readonly #known = new Map<KeyspaceNumber, KnownSize>();
 
   constructor(dependencies: KeyspaceSizesDependencies) {
@@ -79,8 +74,7 @@ export class KeyspaceSizes {
     const known = this.#known.get(keyspace);
     const size = known !== undefined && this.#isCurrent(known) ? known.size : undefined;
     if (size !== undefined && known?.epoch === this.#dependencies.map.epoch) return size;
-    // A failed scan leaves the size unknown. The engine reports its own errors.
-    this.#measureLocally(keyspace).catch(() => undefined);
+    void this.#scanIfDue(keyspace);
     return size;
   }
 
@@ -93,21 +87,18 @@ export class KeyspaceSizes {
     return addedBytes < Math.max(bytesMax - size.bytes, bytesMax / 4, size.bytes / 4);
   }
 
-  #measureLocally(keyspace: KeyspaceNumber): Promise<LocalSize> {
+  async #scanIfDue(keyspace: KeyspaceNumber): Promise<void> {
     const { clock } = this.#dependencies;
     const startMs = clock.monotonicMs();
-    const known = this.#scans.get(keyspace);
-    if (known !== undefined && startMs < known.validUntilMs) return known.size;
-    const size = this.#scan(keyspace).finally(() => {
-      const endMs = clock.monotonicMs();
-      scan.validUntilMs = endMs + REUSE_FACTOR * (endMs - startMs);
-    });
-    const scan: Scan = { size, validUntilMs: Number.POSITIVE_INFINITY };
-    this.#scans.set(keyspace, scan);
-    return size;
+    if (startMs < (this.#nextScanMs.get(keyspace) ?? startMs)) return;
+    this.#nextScanMs.set(keyspace, Number.POSITIVE_INFINITY);
+    // A failed scan leaves the size unknown. The engine reports its own errors.
+    await this.#scan(keyspace).catch(() => undefined);
+    const endMs = clock.monotonicMs();
+    this.#nextScanMs.set(keyspace, endMs + REUSE_FACTOR * (endMs - startMs));
   }
 
-  async #scan(keyspace: KeyspaceNumber): Promise<LocalSize> {
+  async #scan(keyspace: KeyspaceNumber): Promise<void> {
     const { budget, bytesMax, clock, engine, map } = this.#dependencies;
     const slots = map.topology.heldBy(map.keyspace(keyspace), map.self).size;
     const toSlot = (SLOT_COUNT - 1) as Slot;
@@ -123,7 +114,6 @@ export class KeyspaceSizes {
     }
     const size = { bytes, slots, isPartial: range !== undefined };
     this.#known.set(keyspace, { ...start, atMs: clock.monotonicMs(), size });
-    return size;
   }
 }
 

@@ -1,12 +1,13 @@
 // Asks the nodes how full their disks are, and how much data they have in the slots of a plan, for
 // room-guard.ts and the autoscaler.
 
+import { countStoredKeys } from '../../../../dynamo/local-data/local-keys.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import type { DiskSpace } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
-import { sumOf } from '../../../../base/lists/sums.ts';
+import { sum } from '../../../../base/lists/sums.ts';
 import { machineOf } from '../../../../base/process-names.ts';
-import { SlotSet, type SlotSpan } from '../../../../base/slot-set.ts';
+import { type SlotSpan } from '../../../../base/slot-set.ts';
 import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
@@ -75,10 +76,10 @@ export class DiskSurvey {
   }
 
   async #measure(spans: readonly SlotSpan[]): Promise<DiskReport['spanBytes']> {
-    const { map } = this.#dependencies;
+    const { engine, map } = this.#dependencies;
     const spanBytes: Record<number, number[]> = {};
     for (const { number: keyspace } of map.topology.configured) {
-      if (this.#countKeys(keyspace, SlotSet.ALL.spans()) === 0) continue;
+      if (countStoredKeys(engine, keyspace) === 0) continue;
       try {
         spanBytes[keyspace] = await this.#measureKeyspace(keyspace, spans);
       } catch (error) {
@@ -91,6 +92,7 @@ export class DiskSurvey {
 
   /** The bytes of a group of spans are divided by their numbers of keys. */
   async #measureKeyspace(keyspace: KeyspaceNumber, spans: readonly SlotSpan[]): Promise<number[]> {
+    const { engine } = this.#dependencies;
     const groupSize = Math.ceil(spans.length / MEASUREMENTS_MAX);
     const sizes: number[] = [];
     for (let first = 0; first < spans.length; first += groupSize) {
@@ -98,18 +100,12 @@ export class DiskSurvey {
       const { fromSlot } = group[0] as SlotSpan;
       const { toSlot } = group.at(-1) as SlotSpan;
       const range = { keyspace, fromSlot, toSlot };
-      const counts = group.map((span) => this.#countKeys(keyspace, [span]));
-      const keys = sumOf(counts, (count) => count);
-      const bytes = keys === 0 ? 0 : await this.#dependencies.engine.transfers.measureBytes(range);
+      const counts = group.map((span) => countStoredKeys(engine, keyspace, [span]));
+      const keys = sum(counts);
+      const bytes = keys === 0 ? 0 : await engine.transfers.measureBytes(range);
       sizes.push(...counts.map((count) => Math.round((bytes * count) / Math.max(1, keys))));
     }
     return sizes;
-  }
-
-  #countKeys(keyspace: KeyspaceNumber, spans: readonly SlotSpan[]): number {
-    const { engine } = this.#dependencies;
-    if (engine.digests(keyspace) === undefined) return 0;
-    return sumOf(spans, (span) => engine.countIn({ keyspace, ...span }));
   }
 }
 

@@ -4,6 +4,8 @@
 // and neither can a status page if the disk is slow. They get the engine's total size instead,
 // divided by numbers of keys.
 
+import { sumOf } from '../../../../base/lists/sums.ts';
+import { countStoredKeys } from '../../../../dynamo/local-data/local-keys.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
@@ -165,14 +167,15 @@ export class SlotSizes {
 
   #estimateByKeys(): SlotSizesReport {
     const { context, map, readTransfer } = this.#dependencies;
+    const { engine } = context;
     const { topology } = map;
-    const keys = topology.configured.reduce((sum, { number }) => sum + this.#countKeys(number), 0);
-    const bytesPerKey = estimateBytesPerKey(context.engine.stats(), keys);
+    const keys = sumOf(topology.configured, ({ number }) => countStoredKeys(engine, number));
+    const bytesPerKey = estimateBytesPerKey(engine.stats(), keys);
     const keyspaces: Record<number, KeyspaceReport> = {};
     for (const keyspace of topology.configured) {
       const estimate = (slots: SlotSet): StoredSlots => ({
         slots: slots.size,
-        bytes: Math.round(bytesPerKey * this.#countKeys(keyspace.number, slots)),
+        bytes: Math.round(bytesPerKey * countStoredKeys(engine, keyspace.number, slots.spans())),
       });
       const { complete, filling, rebuilding } = this.#classifySlots(topology, keyspace);
       keyspaces[keyspace.number] = {
@@ -182,12 +185,6 @@ export class SlotSizes {
       };
     }
     return { epoch: topology.epoch, keyspaces, bytesLeft: readTransfer().bytesLeft };
-  }
-
-  #countKeys(keyspace: KeyspaceNumber, slots = SlotSet.ALL): number {
-    const { engine } = this.#dependencies.context;
-    if (engine.digests(keyspace) === undefined) return 0;
-    return slots.spans().reduce((sum, span) => sum + engine.countIn({ keyspace, ...span }), 0);
   }
 }
 
