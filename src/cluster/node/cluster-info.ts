@@ -70,7 +70,7 @@ export class LiveClusterInfo implements ClusterInfo {
 
   ownersTag(): string {
     const map = this.#map;
-    return `${map.epoch} ${map.present.filter((member) => map.isAlive(member))}`;
+    return `${map.epoch} ${map.listAlive()}`;
   }
 
   ownersWithoutSelf(): readonly OwnedRange[] {

@@ -17,6 +17,7 @@ import type { SlotSet, SlotSpan } from '../../base/slot-set.ts';
 import { actorOf, compareDots } from '../../dynamo/causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../../dynamo/causality/version-vector.ts';
 import { Gossip } from '../../dynamo/membership/gossip.ts';
+import type { Load } from '../../dynamo/membership/gossip-message.ts';
 import type { GossipPreset } from '../../dynamo/membership/gossip-preset.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type { ClusterView, OtherSide } from '../../dynamo/protocol/cluster-view.ts';
@@ -194,6 +195,11 @@ export class ClusterMap implements ClusterView {
 
   machineOf(member: MemberIndex): string {
     return machineOf((this.members[member] as ClusterMember).name);
+  }
+
+  /** Returns the sorted names of the machines of these members. */
+  machinesOf(members: readonly MemberIndex[]): string[] {
+    return [...new Set(members.map((member) => this.machineOf(member)))].sort();
   }
 
   /** Returns 3 for members on one machine, 2 in one rack, 1 in one data center, or else 0. */
@@ -379,6 +385,19 @@ export class ClusterMap implements ClusterView {
     return this.isRunning(member) && !this.gossip.detector.isStalled(member);
   }
 
+  listAlive(): MemberIndex[] {
+    return this.present.filter((member) => this.isAlive(member));
+  }
+
+  listDown(): MemberIndex[] {
+    return this.present.filter((member) => !this.isAlive(member));
+  }
+
+  /** Returns the load in the member's latest heartbeat. */
+  loadOf(member: MemberIndex): Load {
+    return this.gossip.heartbeat(member).load;
+  }
+
   /** Whether gossip shows that the member is running. Its heartbeat is then current. */
   isRunning(member: MemberIndex): boolean {
     return member === this.self || (this.gossip.detector.isAlive(member) && !this.isLost(member));
@@ -412,9 +431,7 @@ export class ClusterMap implements ClusterView {
   }
 
   hasClients(): boolean {
-    return this.present.some((member) => {
-      return this.isAlive(member) && this.gossip.heartbeat(member).load.requestsPerSecond > 0;
-    });
+    return this.listAlive().some((member) => this.loadOf(member).requestsPerSecond > 0);
   }
 
   isSilent(member: MemberIndex): boolean {

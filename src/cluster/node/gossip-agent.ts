@@ -111,7 +111,7 @@ export class GossipAgent {
     const moment = { nowMs, wallMs: clock.wallMs() };
     const messages = map.gossip.tick(moment, () => this.#load(nowMs));
     for (const outgoing of messages) send(outgoing);
-    const alive = map.present.filter((member) => map.isAlive(member));
+    const alive = map.listAlive();
     map.time.setLiveMachines(new Set(alive.map((member) => map.machineOf(member))));
     void this.clockInquiry.check();
     for (let member = 0; member < map.members.length; member++) {

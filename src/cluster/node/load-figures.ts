@@ -35,8 +35,8 @@ export function describeDemand(
   map: ClusterMap,
   { admission, engine }: Pick<ReplicationContext, 'admission' | 'engine'>,
 ): Demand {
-  const live = map.present.filter((member) => map.isAlive(member));
-  const loads = live.map((member) => map.gossip.heartbeat(member).load);
+  const live = map.listAlive();
+  const loads = live.map((member) => map.loadOf(member));
   const rates = loads.map(({ requestsPerSecond }) => requestsPerSecond);
   const isUrgent = map.isMigrating && loads.some((load) => diskUsageFraction([load]) > NEARLY_FULL);
   const isGathering = map.keyspaces.some(({ number }) => map.isGatheringForClients(number));

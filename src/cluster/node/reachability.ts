@@ -7,11 +7,11 @@
 import { isMismatch, LINK_FIXES, type LinkFault, NO_RESPONSE } from '../../base/link-fault.ts';
 import { machineOf } from '../../base/process-names.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
-import { type ClusterMember, isStandby } from '../topology/topology.ts';
+import { type ClusterMember, isStandby, listDataCenters } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { HealthCondition } from './conditions/condition.ts';
 import { asShellWord } from './conditions/shell-word.ts';
-import { findStoppedCommands, listDataCenters } from './data-centers/stopped-commands.ts';
+import { findStoppedCommands } from './data-centers/stopped-commands.ts';
 import type { MemberStatus, Outage } from './status.ts';
 
 /** How long a recorded link fault stays valid. Gossip records a lasting fault more often. */
@@ -35,13 +35,10 @@ export function isDrainedAndDown(map: ClusterMap, member: MemberIndex): boolean 
  * count, because nothing depends on them.
  */
 export function isInMinority(map: ClusterMap): boolean {
-  const countMachines = (members: readonly MemberIndex[]) => {
-    return new Set(members.map((member) => machineOf(map.nameOf(member)))).size;
-  };
   const counted = map.present.filter((member) => !isStandby(map.members[member] as ClusterMember));
   const reached = counted.filter((member) => map.isAlive(member));
   const expected = counted.filter((member) => !isDrainedAndDown(map, member));
-  return 2 * countMachines(reached) <= countMachines(expected);
+  return 2 * map.machinesOf(reached).length <= map.machinesOf(expected).length;
 }
 
 /** Whether this node reaches no member of the data center, and has had the time to try. */

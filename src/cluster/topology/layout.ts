@@ -12,7 +12,7 @@ import {
   type PreferenceList,
   type PreferenceTable,
 } from '../../dynamo/ring/preference-list.ts';
-import type { Replication } from '../../dynamo/ring/replica-rule.ts';
+import { countHosts, type Replication } from '../../dynamo/ring/replica-rule.ts';
 import { isSameAssignment, ownersIn, type SlotAssignment } from '../../dynamo/ring/ring.ts';
 import { placeTokens } from '../../dynamo/ring/scattered/placement.ts';
 import { applyPins, type PinnedQuorums } from './keyspace-records.ts';
@@ -140,7 +140,7 @@ function keyspacesFor(
   members: readonly ClusterMember[],
   configured: readonly Keyspace[],
 ): readonly Keyspace[] {
-  const hosts = new Set(members.map((member) => member.host)).size;
+  const hosts = countHosts(members);
   const dataCenters = [...new Set(members.map((member) => member.dataCenter))];
   const keyspaces = configured.map((each) => cappedTo(each, hosts, dataCenters));
   for (const each of keyspaces) {

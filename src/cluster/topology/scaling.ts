@@ -35,6 +35,7 @@
 
 import { countMachines } from '../../base/process-names.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
+import { countHosts } from '../../dynamo/ring/replica-rule.ts';
 import type { Member } from '../../dynamo/ring/ring.ts';
 import { findBottleneck } from './bottlenecks.ts';
 import { isRunningOut } from './disk-trend.ts';
@@ -118,10 +119,6 @@ export function nodesNeeded(
     return countHosts(nearby) >= (copies[leaver.dataCenter] ?? 0);
   });
   return isSpared ? maxNodes : Math.max(maxNodes, members.length);
-}
-
-function countHosts(members: readonly Member[]): number {
-  return new Set(members.map(({ host }) => host)).size;
 }
 
 /**

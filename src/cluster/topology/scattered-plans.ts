@@ -5,8 +5,8 @@ import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type { Replication } from '../../dynamo/ring/replica-rule.ts';
 import { ownersIn, type Ring } from '../../dynamo/ring/ring.ts';
 import { rebalance } from '../../dynamo/ring/scattered/rebalance.ts';
-import { findHotSlots, isBalanced, isStaying, withEffectiveCapacity } from './steps.ts';
-import type { AgreedTopology, ClusterMember } from './topology.ts';
+import { findHotSlots, isBalanced, withEffectiveCapacity } from './steps.ts';
+import { type AgreedTopology, type ClusterMember, isStaying } from './topology.ts';
 
 /** Maximum number of plans tried in search of a plan that moves no hot slot. */
 const PLANS_MAX = 4;

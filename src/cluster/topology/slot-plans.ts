@@ -14,7 +14,8 @@ import type { SlotAssignment } from '../../dynamo/ring/ring.ts';
 import { balancedCopies, type Layout } from './layout.ts';
 import type { PlacedTopology } from './placed-topology.ts';
 import { planReplacement, planScatteredOwners } from './scattered-plans.ts';
-import { findHotSlots, isBalanced, isStaying, withEffectiveCapacity } from './steps.ts';
+import { findHotSlots, isBalanced, withEffectiveCapacity } from './steps.ts';
+import { isStaying } from './topology.ts';
 
 /** Returns an assignment that gives each member its share. Throws PLACEMENT_IMPOSSIBLE. */
 export function planSlots(topology: PlacedTopology): SlotAssignment {

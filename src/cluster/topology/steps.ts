@@ -21,6 +21,7 @@ import {
   machineOf,
 } from '../../base/process-names.ts';
 import { SlotSet, uniformSpans } from '../../base/slot-set.ts';
+import { NODE_NUMBER_MAX } from '../../dynamo/causality/dot.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { haveSameQuorums, quorumsOf } from '../../dynamo/protocol/keyspace.ts';
 import { quotaRanges } from '../../dynamo/ring/quota.ts';
@@ -37,6 +38,7 @@ import {
   FILLING,
   isPresent,
   isStandby,
+  isStaying,
   type Membership,
   type Migration,
   numberOf,
@@ -390,10 +392,10 @@ export function withJoinedMember(topology: AgreedTopology, member: ClusterMember
     const historyStart = isBack ? undefined : known.historyStart;
     const kept = { awayIn, membership, number, relief, historyStart, historyLostIn };
     const back = { ...withKnownPlacement(topology, member), ...kept };
-    const withChangedMember = members.with(position, isBack ? withMembership(back, 'in') : back);
+    const changed = members.with(position, isBack ? withMembership(back, 'in') : back);
     return next(topology, {
-      members: withChangedMember,
-      wanted: wantedCountAfterChange(topology, withChangedMember, 'joined'),
+      members: changed,
+      wanted: wantedCountAfterChange(topology, changed, 'joined'),
     });
   }
   if (isMachineLeaving) {
@@ -494,9 +496,6 @@ export function withReplacedMember(
   const joined = standsBy ? withChangedMember(grown, member.id, { membership: 'standby' }) : grown;
   return next(topology, { members: withChangedMember(joined, id, { membership: to }).members });
 }
-
-/** Maximum node number, which has 21 bits in a dot. */
-const NODE_NUMBER_MAX = 2 ** 21 - 1;
 
 /**
  * Returns the unchanged topology with the next epoch, so that its voters are chosen again
@@ -611,10 +610,6 @@ export function withLastIncarnations(topology: AgreedTopology, beyond: number): 
   return { ...topology, members };
 }
 
-export function isStaying({ membership = 'in' }: ClusterMember): boolean {
-  return membership === 'in';
-}
-
 function withMembership(member: ClusterMember, membership: Membership): ClusterMember {
   return { ...member, membership };
 }
@@ -661,8 +656,8 @@ export function withUsers(
   change: (users: readonly UserRecord[]) => readonly UserRecord[],
 ): AgreedTopology {
   const { users = [] } = topology;
-  const withChangedMember = change(users);
-  return isSame(withChangedMember, users) ? topology : next(topology, { users: withChangedMember });
+  const changed = change(users);
+  return isSame(changed, users) ? topology : next(topology, { users: changed });
 }
 
 /**
@@ -674,10 +669,8 @@ export function withLibraries(
   change: (libraries: readonly string[]) => readonly string[],
 ): AgreedTopology {
   const { libraries = [] } = topology;
-  const withChangedMember = change(libraries);
-  return isSame(withChangedMember, libraries)
-    ? topology
-    : next(topology, { libraries: withChangedMember });
+  const changed = change(libraries);
+  return isSame(changed, libraries) ? topology : next(topology, { libraries: changed });
 }
 
 function isSame(list: readonly unknown[], other: readonly unknown[]): boolean {

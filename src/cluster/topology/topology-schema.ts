@@ -2,6 +2,8 @@
 // they relate to each other.
 
 import { badBytes } from '../../base/bytes.ts';
+import type { KvorumError } from '../../base/errors.ts';
+import { asClusterId, asNodeId, SLOT_COUNT } from '../../base/ids.ts';
 import { LEVEL_NAMES } from '../../dynamo/protocol/consistency-level.ts';
 import {
   COPIES_MAX,
@@ -11,8 +13,6 @@ import {
   PARTITION_SETTINGS,
 } from '../../dynamo/protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../../dynamo/protocol/size-limit.ts';
-import type { KvorumError } from '../../base/errors.ts';
-import { asClusterId, asNodeId, SLOT_COUNT } from '../../base/ids.ts';
 import type { EncodedConsumer } from './consumer-records.ts';
 import type { PinnedQuorums } from './keyspace-records.ts';
 import {
@@ -220,5 +220,7 @@ function oneOf(values: readonly unknown[]): Parser {
 }
 
 function integerIn(min: number, max: number): Parser {
-  return checked((value) => Number.isInteger(value) && Number(value) >= min && Number(value) <= max);
+  return checked(
+    (value) => Number.isInteger(value) && Number(value) >= min && Number(value) <= max,
+  );
 }

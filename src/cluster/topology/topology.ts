@@ -217,6 +217,11 @@ export function isPresent({ membership }: ClusterMember): boolean {
   return membership !== 'gone' && membership !== 'lost';
 }
 
+/** Returns whether the member owns slots, or will. */
+export function isStaying({ membership = 'in' }: ClusterMember): boolean {
+  return membership === 'in';
+}
+
 export function isStandby({ membership }: ClusterMember): boolean {
   return membership === 'standby';
 }
@@ -227,4 +232,16 @@ export function isStandby({ membership }: ClusterMember): boolean {
  */
 export function isAwaited(member: ClusterMember, appliedEpoch: number): boolean {
   return isPresent(member) && appliedEpoch >= (member.awayIn ?? 0);
+}
+
+/** Returns the sorted names of the data centers that have a present member. */
+export function listDataCenters(members: readonly ClusterMember[]): string[] {
+  return [...new Set(members.filter(isPresent).map(({ dataCenter }) => dataCenter))].sort();
+}
+
+export function hasVoterMajority(
+  { voters }: Pick<AgreedTopology, 'voters'>,
+  isCounted: (member: MemberIndex) => boolean,
+): boolean {
+  return 2 * voters.filter(({ member }) => isCounted(member)).length > voters.length;
 }

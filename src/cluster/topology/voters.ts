@@ -3,7 +3,7 @@
 import { assert } from '../../base/assert.ts';
 import { countMachines, machineOf } from '../../base/process-names.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
-import { type ClusterMember, isPresent } from './topology.ts';
+import { type ClusterMember, isPresent, isStaying } from './topology.ts';
 
 const VOTERS_MAX = 5;
 
@@ -23,15 +23,14 @@ export function chooseVoters(
   const byMachine = Map.groupBy(able, ({ member }) => machineOf(member.name));
   const eligible = [...byMachine.values()].flatMap((processes) => processes.slice(0, 1));
   assert(eligible.length > 0, 'a cluster must have at least one member that can vote');
-  const staying = members.filter(takesPart);
+  const staying = members.filter(isStaying);
   const most = Math.max(1, Math.min(VOTERS_MAX, countMachines(staying), eligible.length));
   const count = most - (most % 2 === 0 ? 1 : 0);
   const voters: MemberIndex[] = [];
   const seen = new Map<string, number>();
   const penalties = (member: ClusterMember) => {
-    const { dataCenter, rack, host } = member;
-    const locations = [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`];
-    return [takesPart(member) ? 0 : 1, ...locations.map((location) => seen.get(location) ?? 0)];
+    const counts = listLocations(member).map((location) => seen.get(location) ?? 0);
+    return [isStaying(member) ? 0 : 1, ...counts];
   };
   while (voters.length < count) {
     const open = eligible.filter(({ index }) => !voters.includes(index));
@@ -39,20 +38,15 @@ export function chooseVoters(
       return isLess(penalties(b.member), penalties(a.member)) ? b : a;
     });
     voters.push(next.index);
-    const { dataCenter, rack, host } = next.member;
-    for (const location of [
-      dataCenter,
-      `${dataCenter}\n${rack}`,
-      `${dataCenter}\n${rack}\n${host}`,
-    ]) {
+    for (const location of listLocations(next.member)) {
       seen.set(location, (seen.get(location) ?? 0) + 1);
     }
   }
   return voters.sort((a, b) => a - b);
 }
 
-function takesPart({ membership = 'in' }: ClusterMember): boolean {
-  return membership === 'in';
+function listLocations({ dataCenter, host, rack }: ClusterMember): string[] {
+  return [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`];
 }
 
 /** Compares lists of numbers by their first difference. */

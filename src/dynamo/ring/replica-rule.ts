@@ -168,7 +168,7 @@ export function tiersOf(members: readonly Member[], count: number): Zone {
   }
 }
 
-function countHosts(members: readonly Member[]): number {
+export function countHosts(members: readonly Member[]): number {
   return new Set(members.map((member) => member.host)).size;
 }
 

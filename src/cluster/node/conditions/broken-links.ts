@@ -22,7 +22,7 @@ export function listBrokenLinks(map: ClusterMap): number[] {
 
 /** Returns the present members with which `member` has a broken link. */
 export function brokenLinksOf(map: ClusterMap, member: MemberIndex): MemberIndex[] {
-  const { report } = map.gossip.heartbeat(member).load;
+  const { report } = map.loadOf(member);
   const numbers = member === map.self ? listBrokenLinks(map) : (report?.brokenLinks ?? []);
   return numbers
     .flatMap((number) => map.memberNumbered(number) ?? [])

@@ -50,10 +50,7 @@ function findOpenUpgrade(map: ClusterMap): HealthCondition[] {
   const earlier = present.filter((member) => releases.isBefore(member, releases.own));
   const holding = present.filter((member) => releases.isHolding(member));
   if (earlier.length === 0 && holding.length === 0) return [];
-  const listMachines = (members: readonly MemberIndex[]) => {
-    const machines = new Set(members.map((member) => machineOf(map.nameOf(member))));
-    return formatNames([...machines].sort());
-  };
+  const listMachines = (members: readonly MemberIndex[]) => formatNames(map.machinesOf(members));
   const name = formatRelease(releases.own);
   const state = holding.length > 0 ? `is held open by ${listMachines(holding)}` : 'is under way';
   const problem = `the upgrade to ${name} ${state}, and these features wait (${NEW_FEATURES})`;
@@ -107,9 +104,7 @@ function findMissingCopies(map: ClusterMap): HealthCondition[] {
 function findRebuilds(map: ClusterMap): HealthCondition[] {
   const isNew = map.clock.monotonicMs() - map.startMs < FIRST_COMPARISON_MS;
   if (map.topology.placement.moving !== undefined || (isNew && map.startedTogether())) return [];
-  const rebuilding = map.present.filter((member) => {
-    return map.isAlive(member) && map.gossip.heartbeat(member).load.isRebuilding;
-  });
+  const rebuilding = map.listAlive().filter((member) => map.isRebuilding(member));
   return rebuilding.map((index) => {
     const name = map.nameOf(index);
     const problem = `${name} is rebuilding its copies from the other nodes`;

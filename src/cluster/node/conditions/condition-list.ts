@@ -97,7 +97,7 @@ export class ConditionList {
   findReasonToYield(): HealthCondition | undefined {
     const { map } = this.#sources;
     const findOn = (member: MemberIndex) => {
-      const kind = findReported(map.gossip.heartbeat(member).load, 'yieldsClients');
+      const kind = findReported(map.loadOf(member), 'yieldsClients');
       return kind && describeReported(kind, map.nameOf(member));
     };
     const home = map.dataCenterOf(map.self);
@@ -106,7 +106,7 @@ export class ConditionList {
     const [reason] = processes.flatMap((member) => findOn(member) ?? []);
     if (reason === undefined) return undefined;
     const isReady = (member: MemberIndex) => {
-      const isStarting = listReported(map.gossip.heartbeat(member).load).includes('starting');
+      const isStarting = listReported(map.loadOf(member)).includes('starting');
       return !isStarting && findOn(member) === undefined;
     };
     const isFit = (member: MemberIndex) => map.processesOf(member).every(isReady);

@@ -7,12 +7,12 @@
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { findLostKeyspaces } from '../../topology/losses/surviving-copies.ts';
 import { withLostMembers } from '../../topology/steps.ts';
+import { listDataCenters } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import { findLagSeconds } from '../data-centers/reported-lags.ts';
 import {
   describeStoppedCommands,
   findStoppedCommands,
-  listDataCenters,
   type StoppedCommands,
 } from '../data-centers/stopped-commands.ts';
 import { isDataCenterAway, showsLife } from '../reachability.ts';
@@ -60,7 +60,7 @@ function findRemedy(map: ClusterMap, away: readonly string[], stopped: StoppedCo
   const isAway = (member: MemberIndex) => away.includes(map.dataCenterOf(member));
   const running = map.present.filter((member) => isAway(member) && showsLife(map, member));
   if (running.length > 0) {
-    const names = formatNames(listMachines(map, running));
+    const names = formatNames(map.machinesOf(running));
     const otherwise = 'to give the data center up, stop its nodes, and ask again';
     return { advice: `repair the link to ${names}, which may be running; ${otherwise}` };
   }
@@ -68,10 +68,10 @@ function findRemedy(map: ClusterMap, away: readonly string[], stopped: StoppedCo
   const opening = `${WAIT}; if ${subject} lost for good`;
   const down = map.present.filter((member) => !isAway(member) && !map.isAlive(member));
   if (stopped.stopsChanges && down.length > 0) {
-    const silent = map.present.filter((member) => !map.isAlive(member));
-    const names = asShellWord(listMachines(map, silent).join());
+    const silent = map.listDown();
+    const names = asShellWord(map.machinesOf(silent).join());
     const recovery = `kvorum recover --lost ${names}${formatDiscard(map, silent)} --force`;
-    const first = `first start ${formatNames(listMachines(map, down))}, and ask again`;
+    const first = `first start ${formatNames(map.machinesOf(down))}, and ask again`;
     return { advice: `${opening}, ${first}; only if none of these returns, run ${recovery}` };
   }
   const discard = formatDiscard(map, map.present.filter(isAway));
@@ -86,8 +86,4 @@ function formatDiscard(map: ClusterMap, members: readonly MemberIndex[]): string
   const ids = new Set(members.map((member) => map.nodeId(member)));
   const lost = findLostKeyspaces(map.topology, withLostMembers(map.topology, ids));
   return lost.length === 0 ? '' : ` --discard ${lost.map(({ name }) => name).join(',')}`;
-}
-
-function listMachines(map: ClusterMap, members: readonly MemberIndex[]): string[] {
-  return [...new Set(members.map((member) => map.machineOf(member)))].sort();
 }

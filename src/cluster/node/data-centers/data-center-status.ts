@@ -4,7 +4,7 @@
 import { isFirstProcess } from '../../../base/process-names.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import type { ClusterMember } from '../../topology/topology.ts';
+import { type ClusterMember, listDataCenters } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import { isDataCenterAway } from '../reachability.ts';
 import {
@@ -20,7 +20,6 @@ import {
   describeStoppedCommands,
   findStoppedCommands,
   formatScope,
-  listDataCenters,
   listShownKeyspaces,
   type PlacedCluster,
 } from './stopped-commands.ts';

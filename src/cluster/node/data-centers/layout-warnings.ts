@@ -5,15 +5,13 @@ import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { Layout } from '../../topology/layout.ts';
 import type { PlacedTopology } from '../../topology/placed-topology.ts';
-import { isStaying } from '../../topology/steps.ts';
-import type { ClusterMember } from '../../topology/topology.ts';
+import { type ClusterMember, isStaying, listDataCenters } from '../../topology/topology.ts';
 import { chooseVoters } from '../../topology/voters.ts';
 import { areAllServed, servedInKeyspace } from '../served-requests.ts';
 import {
   findStoppedCommands,
   formatScope,
   listActiveActiveKeyspaces,
-  listDataCenters,
   listShownKeyspaces,
   MAJORITY_COMMANDS,
   type PlacedCluster,

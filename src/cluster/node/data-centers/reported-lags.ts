@@ -4,10 +4,10 @@
 import { LAG_REPORT_RELEASE } from '../../../base/release.ts';
 import type { ReportedLag } from '../../../dynamo/membership/gossip-message.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { listDataCenters } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { DataCenterLink } from '../data-center-lag.ts';
 import { isDataCenterAway } from '../reachability.ts';
-import { listDataCenters } from './stopped-commands.ts';
 
 /** A lag below a second is ordinary, and is left out so that it costs no traffic. */
 export function reportLags(map: ClusterMap, links: readonly DataCenterLink[]): ReportedLag[] {
@@ -27,7 +27,7 @@ export function reportLags(map: ClusterMap, links: readonly DataCenterLink[]): R
 export function findLagSeconds(map: ClusterMap, name: string): number | undefined {
   const lags = map.present
     .filter((member) => map.isRunning(member))
-    .flatMap((member) => map.gossip.heartbeat(member).load.report?.lags ?? [])
+    .flatMap((member) => map.loadOf(member).report?.lags ?? [])
     .filter(({ node }) => {
       const member = map.memberNumbered(node);
       return member !== undefined && map.dataCenterOf(member) === name;

@@ -3,11 +3,10 @@
 // the quorum rules of served-requests.ts.
 
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { databaseOf, isPlainDatabase, type Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { Layout } from '../../topology/layout.ts';
 import type { PlacedTopology } from '../../topology/placed-topology.ts';
-import { type ClusterMember, isPresent } from '../../topology/topology.ts';
+import { type ClusterMember, hasVoterMajority, listDataCenters } from '../../topology/topology.ts';
 import { areAllServed, listDistinctKeyspaces, servedInKeyspace } from '../served-requests.ts';
 
 /** The members of a topology, and the layouts that count: both sides of a migration, or one. */
@@ -31,7 +30,7 @@ export function findStoppedCommands(
   cluster: PlacedCluster,
   isAlive: (member: MemberIndex) => boolean,
 ): StoppedCommands {
-  const { layouts, members, voters } = cluster;
+  const { layouts, members } = cluster;
   const dataCenterOf = (member: MemberIndex) => (members[member] as ClusterMember).dataCenter;
   const homes = listDataCenters(members.filter((_, member) => isAlive(member)));
   const keyspaces = listShownKeyspaces(cluster).map((keyspace) => {
@@ -57,13 +56,8 @@ export function findStoppedCommands(
     stringReads: listWithout('servesReads'),
     majority: listWithout('servesMajority'),
     withoutCopy: listWithout('hasCopies'),
-    stopsChanges: voters.filter(({ member }) => isAlive(member)).length < majority(voters.length),
+    stopsChanges: !hasVoterMajority(cluster, isAlive),
   };
-}
-
-/** Returns the sorted names of the data centers that have a present member. */
-export function listDataCenters(members: readonly ClusterMember[]): string[] {
-  return [...new Set(members.filter(isPresent).map(({ dataCenter }) => dataCenter))].sort();
 }
 
 /**

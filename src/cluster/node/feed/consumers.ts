@@ -11,7 +11,7 @@ import type { ConsumerRecord } from '../../topology/consumer-records.ts';
 import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import type { Positions } from './cursor.ts';
-import { type FeedContext, listReachable } from './feed-context.ts';
+import type { FeedContext } from './feed-context.ts';
 import type { Retention } from './retention.ts';
 
 export const READERS_MAX = 256;
@@ -137,7 +137,7 @@ export class Consumers {
   async acknowledge(id: number, cursor: AcknowledgedCursor): Promise<void> {
     const atMs = Math.floor(cursor.atMs);
     const progress = [{ ...this.#retention.progressOf(id), currentMs: cursor.currentMs ?? atMs }];
-    const requests = listReachable(this.#context).map((member) => {
+    const requests = this.#context.map.listAlive().map((member) => {
       const state = cursor.positions.get(member);
       const acknowledged = state && { id, atMs, state };
       return this.#context.send(member, { kind: 'feed-share', progress, acknowledged });
@@ -179,7 +179,7 @@ export class Consumers {
     const { clock, log, map, send } = this.#context;
     const lagging = this.#records.filter(({ id }) => this.#lagMsOf(id) > UPKEEP_INTERVAL_MS);
     if (lagging.length === 0) return;
-    const members = listReachable(this.#context);
+    const members = this.#context.map.listAlive();
     const progress = lagging.map(({ id }) => this.#retention.progressOf(id));
     const request = { kind: 'feed-share', progress, acknowledged: undefined } as const;
     const responses = await Promise.all(members.map((member) => send(member, request)));

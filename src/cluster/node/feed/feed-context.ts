@@ -39,8 +39,3 @@ export interface FeedContext extends ReplicationContext, FeedDependencies {
   /** Sends a request to any member, including this node. Never rejects. */
   send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse>;
 }
-
-/** Returns this node and the other live members. */
-export function listReachable({ map }: FeedContext): MemberIndex[] {
-  return map.present.filter((member) => member === map.self || map.isAlive(member));
-}

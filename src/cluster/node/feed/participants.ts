@@ -19,7 +19,7 @@ import type {
 import { mayCountRebuilding } from '../../../dynamo/protocol/quorum-requirement.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { Pass } from './cursor.ts';
-import { type FeedContext, listReachable, type UnawaitedRequest } from './feed-context.ts';
+import type { FeedContext, UnawaitedRequest } from './feed-context.ts';
 import { TOPOLOGY_CHANGING } from './feed-member.ts';
 import type { Patience } from './patience.ts';
 
@@ -73,7 +73,7 @@ export class Participants {
     this.mayHurry = isUrgent && writesToMajority(context.view.keyspace(keyspace));
     this.patience = patience;
     this.#pass = pass;
-    const reachable = listReachable(context);
+    const reachable = context.map.listAlive();
     this.members = new Set(reachable.filter((each) => this.mayHurry || !this.#isAvoided(each)));
     if (pass === undefined || !this.mayHurry) return;
     for (const member of reachable) if (!pass.positions.has(member)) this.stragglers.add(member);

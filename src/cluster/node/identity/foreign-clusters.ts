@@ -2,11 +2,11 @@
 // their messages takes effect. If this node may be a member of that cluster that has lost its disk,
 // it fetches their topology and acts as membership-claim.ts decides.
 
-import { sumOf } from '../../../base/lists/sums.ts';
-import { countStoredKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { ByteReader } from '../../../base/bytes.ts';
 import type { Clock, Log } from '../../../base/host/host.ts';
 import { type Address, haveSameOrigin, uuidFromBytes } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
+import { countStoredKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { NodeEngine } from '../../../dynamo/local-data/node-engine.ts';
 import type { GossipMessage } from '../../../dynamo/membership/gossip-message.ts';
 import { type FrameHeader, readMessage } from '../../../dynamo/protocol/wire/wire.ts';

@@ -15,12 +15,13 @@ import {
   type Keyspace,
   quorumsOf,
 } from '../../../dynamo/protocol/keyspace.ts';
+import { countHosts } from '../../../dynamo/ring/replica-rule.ts';
 import { applyRecords, findRecord } from '../keyspace-records.ts';
 import { withRecord } from '../keyspace-steps.ts';
 import type { PlacedTopology } from '../placed-topology.ts';
-import { isStaying, withChangedMember, withNextEpoch } from '../steps.ts';
-import { type AgreedTopology, type ClusterMember, isStandby } from '../topology.ts';
-import { countHosts, hasStandbyMembers, listDataCentersInUse } from './standby-members.ts';
+import { withChangedMember, withNextEpoch } from '../steps.ts';
+import { type AgreedTopology, type ClusterMember, isStandby, isStaying } from '../topology.ts';
+import { hasStandbyMembers, listDataCentersInUse } from './standby-members.ts';
 
 /**
  * Returns the next topology, in which the members of the data center take part, and the keyspaces

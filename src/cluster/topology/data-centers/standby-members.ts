@@ -10,8 +10,15 @@ import { asNodeId, type NodeId } from '../../../base/ids.ts';
 import { machineOf, nameProcess, processNumberOf } from '../../../base/process-names.ts';
 import { STANDBY_RELEASE } from '../../../base/release.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { isStaying, withJoinedMember } from '../steps.ts';
-import { type AgreedTopology, type ClusterMember, isPresent, isStandby } from '../topology.ts';
+import { countHosts } from '../../../dynamo/ring/replica-rule.ts';
+import { withJoinedMember } from '../steps.ts';
+import {
+  type AgreedTopology,
+  type ClusterMember,
+  isPresent,
+  isStandby,
+  isStaying,
+} from '../topology.ts';
 
 /** What a join depends on beside the agreed topology. */
 export interface JoinRules {
@@ -52,10 +59,6 @@ export function listDataCentersInUse(members: readonly ClusterMember[]): string[
 
 export function hasStandbyMembers(members: readonly ClusterMember[], dataCenter: string): boolean {
   return members.some((member) => isStandby(member) && member.dataCenter === dataCenter);
-}
-
-export function countHosts(members: readonly ClusterMember[]): number {
-  return new Set(members.map(({ host }) => host)).size;
 }
 
 function mustWait(

@@ -23,14 +23,21 @@ import {
   type Keyspace,
   type Quorums,
 } from '../../../dynamo/protocol/keyspace.ts';
-import { totalOf } from '../../../dynamo/ring/replica-rule.ts';
+import { countHosts, totalOf } from '../../../dynamo/ring/replica-rule.ts';
 import { ownersIn } from '../../../dynamo/ring/ring.ts';
 import { findRecord, withPin } from '../keyspace-records.ts';
 import { withRecord } from '../keyspace-steps.ts';
 import type { Layout } from '../layout.ts';
 import type { PlacedTopology } from '../placed-topology.ts';
-import { isStaying, reverseMigration, withLostMembers } from '../steps.ts';
-import { type AgreedTopology, type ClusterMember, isPresent, type Placement } from '../topology.ts';
+import { reverseMigration, withLostMembers } from '../steps.ts';
+import {
+  type AgreedTopology,
+  type ClusterMember,
+  isPresent,
+  isStaying,
+  listDataCenters,
+  type Placement,
+} from '../topology.ts';
 
 /** Maps the name of each data center to its number of hosts, which is at least 1. */
 type HostCounts = ReadonlyMap<string, number>;
@@ -48,10 +55,8 @@ export function withLostDataCenters(
 
 /** Returns the data centers that have members in `current`, but none in `next`. */
 export function findLostDataCenters(current: AgreedTopology, next: AgreedTopology): string[] {
-  const left = countHosts(next.members.filter(isPresent));
-  return [...countHosts(current.members.filter(isPresent)).keys()].filter((name) => {
-    return !left.has(name);
-  });
+  const left = listDataCenters(next.members);
+  return listDataCenters(current.members).filter((name) => !left.includes(name));
 }
 
 /**
@@ -79,7 +84,7 @@ export function findLostKeyspaces(current: PlacedTopology, next: AgreedTopology)
 
 /** Whether a keyspace has more copies in a data center than that has hosts, as in a new clone. */
 export function hasCopiesWithoutHosts({ configured, members }: PlacedTopology): boolean {
-  const hosts = countHosts(members.filter(isStaying));
+  const hosts = countHostsByDataCenter(members.filter(isStaying));
   return configured.some(({ copies = {} }) => {
     return Object.entries(copies).some(([name, count]) => count > (hosts.get(name) ?? 0));
   });
@@ -90,7 +95,7 @@ export function hasCopiesWithoutHosts({ configured, members }: PlacedTopology): 
  * has left. The epoch stays that of `next`.
  */
 export function withSurvivingCopies(current: PlacedTopology, next: AgreedTopology): AgreedTopology {
-  const hosts = countHosts(next.members.filter(isStaying));
+  const hosts = countHostsByDataCenter(next.members.filter(isStaying));
   let topology = isMovingToLostMembers(current, next)
     ? { ...next, placement: reverseMigration(next.placement) }
     : next;
@@ -159,7 +164,7 @@ function withCappedPins<Side extends Omit<Placement, 'moving'>>(
   members: readonly ClusterMember[],
 ): Side {
   const owners = [...ownersIn(side.owners)].map((index) => members[index] as ClusterMember);
-  const hosts = countHosts(owners.filter(isPresent));
+  const hosts = countHostsByDataCenter(owners.filter(isPresent));
   let { quorums } = side;
   for (const [number, pin] of Object.entries(side.quorums ?? {})) {
     quorums = withPin(quorums, Number(number) as Keyspace['number'], capLevels(pin, hosts));
@@ -193,7 +198,7 @@ function limitToHosts(copies: Copies, hosts: HostCounts): Copies {
   return Object.fromEntries(left.filter(([, count]) => count > 0));
 }
 
-function countHosts(members: readonly ClusterMember[]): HostCounts {
+function countHostsByDataCenter(members: readonly ClusterMember[]): HostCounts {
   const groups = [...Map.groupBy(members, ({ dataCenter }) => dataCenter)];
-  return new Map(groups.map(([name, all]) => [name, new Set(all.map(({ host }) => host)).size]));
+  return new Map(groups.map(([name, all]) => [name, countHosts(all)]));
 }

@@ -56,6 +56,7 @@ import {
 import {
   type AgreedTopology,
   type ClusterMember,
+  hasVoterMajority,
   isAwaited,
   isPresent,
   toleratesMissingReplicas,
@@ -243,12 +244,11 @@ export class Controller {
    */
   async fetchLatest(): Promise<boolean> {
     const { map } = this.#dependencies;
-    const { voters } = map.topology;
-    const hasMostVoters = (members: readonly MemberIndex[]) =>
-      2 * voters.filter(({ member }) => members.includes(member)).length > voters.length;
-    const alive = map.present.filter((member) => map.isAlive(member));
-    const states = await this.#pollStates(hasMostVoters(alive) ? alive : map.present);
-    return hasMostVoters([...states.keys()]);
+    const { topology } = map;
+    const alive = map.listAlive();
+    const areEnough = hasVoterMajority(topology, (member) => alive.includes(member));
+    const states = await this.#pollStates(areEnough ? alive : map.present);
+    return hasVoterMajority(topology, (member) => states.has(member));
   }
 
   /**
@@ -259,9 +259,7 @@ export class Controller {
   async recover(change: (topology: AgreedTopology) => AgreedTopology): Promise<void> {
     const { proposer, learner, map } = this.#dependencies;
     await this.#pollStates(); // Polling the members also fetches any later topology.
-    const diskIds = await proposer.fetchDiskIds(
-      map.present.filter((member) => map.isAlive(member)),
-    );
+    const diskIds = await proposer.fetchDiskIds(map.listAlive());
     const next = withLastIncarnations(
       withRecovery(map.topology, change(map.topology)),
       map.beyondIncarnation,
@@ -461,8 +459,7 @@ export class Controller {
     const { map } = this.#dependencies;
     const { topology } = map;
     const states = await this.#pollStates();
-    const responding = topology.voters.filter(({ member }) => states.has(member));
-    return map.topology === topology && 2 * responding.length > topology.voters.length;
+    return map.topology === topology && hasVoterMajority(topology, (member) => states.has(member));
   }
 
   /** Whether no member knows a later topology. False unless all members respond. */
@@ -567,9 +564,7 @@ export class Controller {
     const { clock, proposer, map } = this.#dependencies;
     const endMs = clock.monotonicMs() + limitMs;
     for (;;) {
-      const diskIds = await proposer.fetchDiskIds(
-        map.present.filter((member) => map.isAlive(member)),
-      );
+      const diskIds = await proposer.fetchDiskIds(map.listAlive());
       if (voters.every(({ member, birth }) => birth !== UNKNOWN_DISK_ID || diskIds.has(member))) {
         return diskIds;
       }

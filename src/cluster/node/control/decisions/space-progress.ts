@@ -17,7 +17,7 @@ export function withDiskSpace(progress: Progress, map: ClusterMap): Progress {
   if (now === undefined || next === undefined) return progress;
   const listMembersWith = (...kinds: ReportedKind[]) => {
     return map.present.filter((member) => {
-      return listReported(map.gossip.heartbeat(member).load).some((kind) => kinds.includes(kind));
+      return listReported(map.loadOf(member)).some((kind) => kinds.includes(kind));
     });
   };
   const crowded = listMembersWith('move-paused')

@@ -19,20 +19,23 @@ import {
   quorumsOf,
   storedAs,
 } from '../../../../dynamo/protocol/keyspace.ts';
+import { countHosts } from '../../../../dynamo/ring/replica-rule.ts';
 import {
   confineKeyspace,
   withAddedDataCenter,
   withRemovedDataCenter,
 } from '../../../topology/data-centers/data-center-steps.ts';
-import {
-  countHosts,
-  listDataCentersInUse,
-} from '../../../topology/data-centers/standby-members.ts';
+import { listDataCentersInUse } from '../../../topology/data-centers/standby-members.ts';
 import { applyRecords, listDatabases } from '../../../topology/keyspace-records.ts';
 import { withCopies } from '../../../topology/losses/surviving-copies.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
-import { isStaying } from '../../../topology/steps.ts';
-import { type AgreedTopology, isPresent, isStandby } from '../../../topology/topology.ts';
+import {
+  type AgreedTopology,
+  isPresent,
+  isStandby,
+  isStaying,
+  listDataCenters,
+} from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { checkPlacementPossible } from '../members/change-preview.ts';
 import type { ChangeOutcome, MemberChanges } from '../members/member-changes.ts';
@@ -92,7 +95,7 @@ export class DataCenterChanges {
   async remove(name: string, options: ChangeOptions = {}): Promise<DataCenterChange> {
     const map = this.#map;
     if (!map.members.some(({ dataCenter }) => dataCenter === name)) {
-      const fix = `Its data centers are ${listPresentDataCenters(map.topology).join(', ')}.`;
+      const fix = `Its data centers are ${listDataCenters(map.members).join(', ')}.`;
       throw badOption(`the cluster has no data center "${name}"`, fix);
     }
     const there = map.present.filter((member) => map.dataCenterOf(member) === name);
@@ -193,7 +196,7 @@ function countNewHosts(topology: PlacedTopology, name: string, copies = 1): numb
   }
   const fix =
     `First start its nodes with empty directories: ${join}. The data centers with nodes are ` +
-    `${listPresentDataCenters(topology).join(', ')}.`;
+    `${listDataCenters(topology.members).join(', ')}.`;
   throw badOption(`no node has joined in data center "${name}"`, fix);
 }
 
@@ -245,10 +248,6 @@ function findNamed(topology: PlacedTopology, name: string): Keyspace {
   if (!isPlainDatabase(keyspace)) return keyspace;
   const fix = `Name database 0, or first run kvorum keyspace create NAME --number ${name}`;
   throw badOption(`database ${name} has the copies of database 0`, fix);
-}
-
-function listPresentDataCenters({ members }: PlacedTopology): string[] {
-  return [...new Set(members.filter(isPresent).map(({ dataCenter }) => dataCenter))].sort();
 }
 
 /** Names the keyspaces that keep the data center, but with fewer copies than they had in all. */

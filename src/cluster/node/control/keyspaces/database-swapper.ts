@@ -99,7 +99,7 @@ export class DatabaseSwapper {
     const endMs = host.clock.monotonicMs() + QUEUED_MS_MAX;
     while (host.clock.monotonicMs() < endMs && !this.#isClosed) {
       findSwappable(map.topology, databases);
-      const down = map.present.filter((member) => !map.isAlive(member));
+      const down = map.listDown();
       if (down.length > 0)
         throw notSwapped(
           `SWAPDB needs ${down.map((each) => map.nameOf(each)).join(', ')}, which is down`,

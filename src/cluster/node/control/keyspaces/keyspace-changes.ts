@@ -106,7 +106,7 @@ export class KeyspaceChanges {
   /** The names of the members that are down. */
   get downMembers(): string[] {
     const map = this.#map;
-    return map.present.filter((member) => !map.isAlive(member)).map((each) => map.nameOf(each));
+    return map.listDown().map((each) => map.nameOf(each));
   }
 
   report(): KeyspaceReport[] {

@@ -12,8 +12,10 @@ import {
   isPlainDatabase,
   type Keyspace,
 } from '../../../../dynamo/protocol/keyspace.ts';
+import { countHosts } from '../../../../dynamo/ring/replica-rule.ts';
 import { hasStandbyMembers } from '../../../topology/data-centers/standby-members.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import { isStaying } from '../../../topology/topology.ts';
 
 /** Returns why a change is unsafe if the keyspace has keys, and what to do instead. */
 export function describeUnsafeChange(
@@ -58,8 +60,7 @@ export function refuseTooFewHosts(
 ): void {
   // The placement checks counts for each data center, and may use standby members for them.
   if (Object.keys(copies ?? {}).some((each) => hasStandbyMembers(members, each))) return;
-  const staying = members.filter(({ membership = 'in' }) => membership === 'in');
-  const hosts = new Set(staying.map(({ host }) => host)).size;
+  const hosts = countHosts(members.filter(isStaying));
   if (n <= Math.max(hosts, before.n)) return;
   const why = `${n} copies of "${name}" need ${n} hosts, and the cluster has ${hosts}`;
   const fix = 'Nothing was changed. Add nodes first (kvorum start --join), each on its own host.';

@@ -128,7 +128,7 @@ export class PartitionPolicy {
   #isSurveyDue(): boolean {
     const { clock, map } = this.#dependencies;
     if (clock.monotonicMs() >= this.#idleUntilMs) return true;
-    return map.present.some((member) => map.gossip.heartbeat(member).load.requestsPerSecond > 0);
+    return map.present.some((member) => map.loadOf(member).requestsPerSecond > 0);
   }
 
   async #decide(): Promise<void> {

@@ -5,7 +5,7 @@
 // revises that choice later.
 
 import { KvorumError, messageOf } from '../../../../base/errors.ts';
-import type { Clock, Log } from '../../../../base/host/host.ts';
+import { type Clock, type Log, sleep } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import type { Partitioning } from '../../../../dynamo/protocol/partitioning.ts';
@@ -112,7 +112,7 @@ export class Partitioner implements Partitioning {
       } catch (error) {
         log.warn('topology not changed', { why: messageOf(error) });
       }
-      await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
+      await sleep(clock, RETRY_MS);
     }
   }
 }

@@ -5,9 +5,10 @@
 import { KvorumError } from '../../../../base/errors.ts';
 import { ASK_OTHER_NODES } from '../../../../base/link-fault.ts';
 import { isPlainDatabase, type Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
+import { countHosts } from '../../../../dynamo/ring/replica-rule.ts';
 import { findRecord } from '../../../topology/keyspace-records.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
-import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
+import { type AgreedTopology, type ClusterMember, isStaying } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { isInMinority } from '../../reachability.ts';
 
@@ -84,8 +85,7 @@ function findLastCopy(
  * one.
  */
 function countStayingHosts({ members }: AgreedTopology): number {
-  const staying = members.filter(({ membership = 'in' }) => membership === 'in');
-  return new Set(staying.map(({ host }) => host)).size;
+  return countHosts(members.filter(isStaying));
 }
 
 function isLost(member: ClusterMember | undefined): boolean {

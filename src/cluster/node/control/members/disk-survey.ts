@@ -1,13 +1,13 @@
 // Asks the nodes how full their disks are, and how much data they have in the slots of a plan, for
 // room-guard.ts and the autoscaler.
 
-import { countStoredKeys } from '../../../../dynamo/local-data/local-keys.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import type { DiskSpace } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { sum } from '../../../../base/lists/sums.ts';
 import { machineOf } from '../../../../base/process-names.ts';
-import { type SlotSpan } from '../../../../base/slot-set.ts';
+import type { SlotSpan } from '../../../../base/slot-set.ts';
+import { countStoredKeys } from '../../../../dynamo/local-data/local-keys.ts';
 import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import { json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';

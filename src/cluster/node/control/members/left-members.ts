@@ -5,8 +5,8 @@
 import { badOption, type KvorumError } from '../../../../base/errors.ts';
 import type { NodeId } from '../../../../base/ids.ts';
 import { countMachines, isFirstProcess } from '../../../../base/process-names.ts';
-import { isStaying, lostMemberError } from '../../../topology/steps.ts';
-import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
+import { lostMemberError } from '../../../topology/steps.ts';
+import { type AgreedTopology, type ClusterMember, isStaying } from '../../../topology/topology.ts';
 
 /** Returns the member if it has left. The further processes of a machine follow its first. */
 export function findLeftMember({ members }: AgreedTopology, id: NodeId): ClusterMember | undefined {

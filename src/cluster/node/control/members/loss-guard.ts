@@ -3,7 +3,6 @@
 
 import { KvorumError } from '../../../../base/errors.ts';
 import { ASK_OTHER_NODES } from '../../../../base/link-fault.ts';
-import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { databaseOf, findKeyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { quorumOf } from '../../../consensus/proposer.ts';
 import {
@@ -12,7 +11,7 @@ import {
   withSurvivingCopies,
 } from '../../../topology/losses/surviving-copies.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
-import type { AgreedTopology, Voter } from '../../../topology/topology.ts';
+import { type AgreedTopology, listDataCenters, type Voter } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
 
@@ -48,8 +47,7 @@ export async function refuseLiveDataCenters(
 ): Promise<void> {
   for (const name of names) {
     if (map.members.some(({ dataCenter }) => dataCenter === name)) continue;
-    const known = new Set(map.present.map((member) => map.dataCenterOf(member)));
-    const fix = `Its data centers are ${[...known].sort().join(', ')}.`;
+    const fix = `Its data centers are ${listDataCenters(map.members).join(', ')}.`;
     throw new KvorumError('BAD_OPTION', `the cluster has no data center "${name}"`, fix);
   }
   const inside = map.present.filter((member) => names.includes(map.dataCenterOf(member)));
@@ -67,18 +65,16 @@ export async function refuseLiveDataCenters(
  * deciding other topologies with the lost members, which it would not refuse.
  */
 export function refuseSilentSurvivors(map: ClusterMap, names: readonly string[]): void {
-  const down = map.present.filter((member) => !map.isAlive(member));
+  const down = map.listDown();
   const survivors = down.filter((member) => !names.includes(map.dataCenterOf(member)));
   if (survivors.length === 0) return;
-  const listMachines = (members: readonly MemberIndex[]) => {
-    return [...new Set(members.map((member) => map.machineOf(member)))].sort();
-  };
+
   const why =
     'too few voters respond, and new voters need all remaining nodes, but these do not ' +
-    `respond either: ${listMachines(survivors).join(', ')}`;
+    `respond either: ${map.machinesOf(survivors).join(', ')}`;
   const fix =
     'Start them. If they are permanently dead, name their data center too, or run kvorum ' +
-    `recover --lost ${listMachines(down).join(',')}`;
+    `recover --lost ${map.machinesOf(down).join(',')}`;
   throw new KvorumError('BAD_OPTION', why, fix);
 }
 

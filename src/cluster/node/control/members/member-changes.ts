@@ -13,7 +13,7 @@ import { explainOldRelease, isTooOld } from '../../../../base/release.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { findKeyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import type { UserRecord } from '../../../../parts/access/user.ts';
-import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
+import { quorumOf } from '../../../consensus/proposer.ts';
 import { withAdmittedMember } from '../../../topology/data-centers/standby-members.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../../topology/keyspace-copies.ts';
 import type { Layout } from '../../../topology/layout.ts';
@@ -231,7 +231,7 @@ export class MemberChanges {
       } = known;
       return { ...member, state: standingOf(this.#map, index), slots: slotCounts[index] as number };
     });
-    const names = voters.map(({ member }) => this.#nameOf(member));
+    const names = voters.map(({ member }) => this.#map.nameOf(member));
     const clusterUuid = this.#identity.uuid;
     return {
       clusterId,
@@ -259,9 +259,7 @@ export class MemberChanges {
 
   get #isTransferring(): boolean {
     const map = this.#map;
-    const isRebuilding = (member: MemberIndex) =>
-      map.isAlive(member) && map.gossip.heartbeat(member).load.isRebuilding;
-    return map.isMigrating || map.present.some(isRebuilding);
+    return map.isMigrating || map.listAlive().some((member) => map.isRebuilding(member));
   }
 
   /** Collects the sizes and rates of all nodes for previewTopology(). */
@@ -422,7 +420,7 @@ export class MemberChanges {
     const machines = names.map((name) => this.#indexOfMachine(name));
     for (const index of machines) {
       if (await this.#isMachineSilent(index)) continue;
-      const why = `${this.#nameOf(index)} is alive, so it cannot be declared lost`;
+      const why = `${this.#map.nameOf(index)} is alive, so it cannot be declared lost`;
       throw new KvorumError('BAD_OPTION', why, 'Name only nodes that will never come back.');
     }
     const indices = machines.flatMap((index) => [index, ...this.#map.processesOf(index)]);
@@ -699,10 +697,9 @@ export class MemberChanges {
     if (outcome.kind === 'decided') {
       return { kind: 'decided', topology: encodeTopology(outcome.topology) };
     }
-    const isFirst = voters.some(({ birth }) => birth === UNKNOWN_DISK_ID);
-    const needed = isFirst ? voters.length : Math.floor(voters.length / 2) + 1;
-    const names = voters.map(({ member }) => this.#nameOf(member));
-    return { kind: 'no-majority', voters: names, needed };
+
+    const names = voters.map(({ member }) => this.#map.nameOf(member));
+    return { kind: 'no-majority', voters: names, needed: quorumOf(voters) };
   }
 
   /** Returns the outcome of a change that is already in effect. */
@@ -734,12 +731,8 @@ export class MemberChanges {
     const { members, present } = this.#map;
     const index = members.findIndex((member) => member.name === name);
     if (index >= 0) return index;
-    const fix = `Its members are ${present.map((each) => this.#nameOf(each)).join(', ')}.`;
+    const fix = `Its members are ${present.map((each) => this.#map.nameOf(each)).join(', ')}.`;
     throw new KvorumError('BAD_OPTION', `the cluster has no node "${name}"`, fix);
-  }
-
-  #nameOf(index: number): string {
-    return this.#map.members[index]?.name ?? '';
   }
 }
 

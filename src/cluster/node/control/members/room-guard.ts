@@ -112,7 +112,7 @@ export class RoomGuard {
     }
     const mayWait = clock.monotonicMs() < this.#planCheck.endMs;
     const surveyed = await this.#survey(planned);
-    const liveCount = map.present.filter((member) => map.isAlive(member)).length;
+    const liveCount = map.listAlive().length;
     if (mayWait && surveyed.reports.size < liveCount) return undefined;
     const keyspace = findKeyspaceToSpread(surveyed, bytesMax);
     return keyspace === undefined ? plan : this.#spread(current, keyspace);

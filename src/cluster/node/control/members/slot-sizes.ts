@@ -4,11 +4,11 @@
 // and neither can a status page if the disk is slow. They get the engine's total size instead,
 // divided by numbers of keys.
 
-import { sumOf } from '../../../../base/lists/sums.ts';
-import { countStoredKeys } from '../../../../dynamo/local-data/local-keys.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
+import { countStoredKeys } from '../../../../dynamo/local-data/local-keys.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import type { TransferState } from '../../../../dynamo/replication/repair/repair-scheduler.ts';
 import type { ReplicationContext } from '../../../../dynamo/replication/replica/context.ts';

@@ -8,6 +8,7 @@
 import { LOCAL_SPARE_RELEASE } from '../../../../base/release.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
+import { hasVoterMajority } from '../../../topology/topology.ts';
 import { memberHealth } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { brokenLinksOf } from '../../conditions/broken-links.ts';
@@ -80,7 +81,11 @@ function reasonToStay(
   const staying = new Set([...alive].filter((member) => !reserved.has(member)));
   const mayLoseReserved = staying.size < alive.size && leavers.some((each) => map.isRunning(each));
   const areTooFew = () => {
-    if (!isServedBy(map, staying) || !keepsMajority(map, staying)) return true;
+    if (
+      !isServedBy(map, staying) ||
+      !hasVoterMajority(map.topology, (member) => staying.has(member))
+    )
+      return true;
     return isNeededForReplicaGroups(map, leavers, staying);
   };
   if (mayLoseReserved && areTooFew()) {
@@ -88,7 +93,7 @@ function reasonToStay(
     return `${names} may stop at any moment, and then too few nodes would be left`;
   }
   const loadOf = (member: MemberIndex) => {
-    return backlogs?.get(member) ?? map.gossip.heartbeat(member).load;
+    return backlogs?.get(member) ?? map.loadOf(member);
   };
   // The repairs of an unusable node cannot end before it has been stopped and repaired.
   const isUnusable = leavers.some((leaver) => isUnusableNode(map, leaver));
@@ -111,7 +116,7 @@ function findFault(
   staying: readonly MemberIndex[],
 ): string | undefined {
   const name = map.nameOf(member);
-  const kind = findReported(map.gossip.heartbeat(member).load, 'isNoCopy');
+  const kind = findReported(map.loadOf(member), 'isNoCopy');
   if (kind !== undefined) return describeReported(kind, name).problem;
   const peers = brokenLinksOf(map, member).filter((peer) => staying.includes(peer));
   return peers.length === 0
@@ -121,7 +126,7 @@ function findFault(
 
 function isUnusableNode(map: ClusterMap, member: MemberIndex): boolean {
   if (!map.isRunning(member)) return false;
-  const isDiskUnusable = findReported(map.gossip.heartbeat(member).load, 'yieldsClients');
+  const isDiskUnusable = findReported(map.loadOf(member), 'yieldsClients');
   return (
     isDiskUnusable !== undefined ||
     map.rejectsWrites(member) ||
@@ -169,20 +174,14 @@ function isNeededForReplicaGroups(
   return stopped.some((name) => !unavoidable.includes(name));
 }
 
-function keepsMajority({ topology: { voters } }: ClusterMap, alive: ReadonlySet<MemberIndex>) {
-  return 2 * voters.filter(({ member }) => alive.has(member)).length > voters.length;
-}
-
 /** Whether the live voters form a majority only with `leaver`. */
 function isNeededForMajority(
-  { topology: { voters } }: ClusterMap,
+  { topology }: ClusterMap,
   leaver: MemberIndex,
   alive: ReadonlySet<MemberIndex>,
 ): boolean {
-  if (!voters.some(({ member }) => member === leaver)) return false;
-  const left = voters.filter(({ member }) => alive.has(member)).length;
-  const majority = Math.floor(voters.length / 2) + 1;
-  return left < majority && left + 1 >= majority;
+  if (hasVoterMajority(topology, (member) => alive.has(member))) return false;
+  return hasVoterMajority(topology, (member) => member === leaver || alive.has(member));
 }
 
 function namesOf({ members }: ClusterMap, indices: readonly MemberIndex[]): string {

@@ -134,7 +134,7 @@ export class StopReservations {
   /** Resolves with the reserved nodes of each live member; undefined for a missing reply. */
   #broadcast(request: ReservationRequest): Promise<(readonly number[] | undefined)[]> {
     const { map, peers } = this.#dependencies;
-    const members = map.present.filter((member) => map.isAlive(member));
+    const members = map.listAlive();
     const replies = members.map(async (member) => {
       if (member === map.self) return this.respond(request).nodes;
       const reply = await callPeer(peers, member, request, REPLY_TIMEOUT_MS);

@@ -13,6 +13,7 @@ import {
   type LoadSheddingState,
   type NodeLoadSample,
 } from '../../../topology/load-shedding.ts';
+import { meanOf } from '../../../topology/load-trend.ts';
 import { withCapacityReduction } from '../../../topology/steps.ts';
 import { contactOf } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
@@ -78,17 +79,17 @@ export class HotNodeDetector {
       (member) => map.dataCenterOf(member) === map.dataCenterOf(self),
     );
     if (id === undefined || localMembers.length < 2) return;
-    const loadOf = (member: MemberIndex) => map.gossip.heartbeat(member).load;
-    const busyOf = (member: MemberIndex) => (loadOf(member).busyPercent ?? 0) / 100;
+
+    const busyOf = (member: MemberIndex) => (map.loadOf(member).busyPercent ?? 0) / 100;
     const heat = {
       nowMs: clock.monotonicMs(),
       own: busyOf(self),
-      mean: localMembers.reduce((sum, member) => sum + busyOf(member), 0) / localMembers.length,
+      mean: meanOf(localMembers, busyOf),
       ...this.#ownShares(),
       relief: known?.share ?? 0,
       isChanging:
         controller.hasWork ||
-        present.some((member) => loadOf(member).isRebuilding || !map.isAlive(member)),
+        present.some((member) => map.isRebuilding(member) || !map.isAlive(member)),
     };
     const { relief: share, memory } = decideLoadShedding(this.#memory, heat, afterMs);
     if (share === heat.relief) {

@@ -8,13 +8,14 @@
 
 import { messageOf } from '../../../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { isFirstProcess } from '../../../../base/process-names.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
 import { NO_CHANGE } from '../../../topology/scale-explanation.ts';
 import type { ScaleState } from '../../../topology/scale-state.ts';
 import { decideScale, nodesNeeded, type ScaleDecision } from '../../../topology/scaling.ts';
 import { withSurplusMemberLeaving, withWantedNodeCount } from '../../../topology/steps.ts';
-import type { ClusterMember } from '../../../topology/topology.ts';
+import { type ClusterMember, isStaying } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { HealthCondition } from '../../conditions/condition.ts';
 import { isDrainedAndDown } from '../../reachability.ts';
@@ -122,7 +123,7 @@ export class Scaler {
     if (this.#isClosed || !controller.isController) return;
     const nowMs = clock.monotonicMs();
     const { members, topology } = map;
-    const processes = map.present.filter((member) => isStaying(members[member]));
+    const processes = map.present.filter((member) => isStaying(members[member] as ClusterMember));
     const staying = listStayingMachines(map);
     const { wanted } = scaleOf(map);
     const decision = decideScale(
@@ -218,25 +219,19 @@ export function scaleOf(map: ClusterMap): ScaleReport {
 }
 
 function isAnyRejecting(map: ClusterMap): boolean {
-  return map.present.some((member) => {
-    return map.isAlive(member) && map.gossip.heartbeat(member).load.refusedPerSecond > 0;
-  });
+  return map.listAlive().some((member) => map.loadOf(member).refusedPerSecond > 0);
 }
 
 /** Returns the first process of each machine that is not leaving. */
 function listStayingMachines({ members, present }: ClusterMap): number[] {
   return present.filter((index) => {
-    return isStaying(members[index]) && isFirstProcess(members[index] as ClusterMember);
+    const member = members[index] as ClusterMember;
+    return isStaying(member) && isFirstProcess(member);
   });
 }
 
 /** Returns a member's load, with the data of all processes that share its disk. */
 export function readLoad(map: ClusterMap, member: number): Load {
-  const loadOf = (each: number) => map.gossip.heartbeat(each).load;
-  const shares = map.processesOf(member).map((each) => loadOf(each).dataPercent);
-  return { ...loadOf(member), dataPercent: shares.reduce((sum, share) => sum + share, 0) };
-}
-
-function isStaying(member: ClusterMember | undefined): boolean {
-  return member !== undefined && (member.membership ?? 'in') === 'in';
+  const dataPercent = sumOf(map.processesOf(member), (each) => map.loadOf(each).dataPercent);
+  return { ...map.loadOf(member), dataPercent };
 }
