@@ -17,7 +17,7 @@ const NONE: readonly number[] = [];
  *
  * Each node adds a fingerprint of each of its keyspaces to every gossip digest. A fingerprint has
  * the form of a member's stamp, with a node number that no member can have, since node numbers have
- * 21 bits. Nodes that do not know fingerprints ignore them, like any stamp of an unknown member:
+ * 21 bits. Gossip itself ignores it, like any stamp of an unknown member:
  *
  *     member       2^21 + the number of the keyspace
  *     generation   the fingerprint

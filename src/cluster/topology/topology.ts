@@ -159,10 +159,7 @@ export interface AgreedTopology {
   readonly hasTwoPhaseCommit?: true | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */
   readonly partitions?: readonly PartitionChoice[] | undefined;
-  /**
-   * The keyspaces that commands have defined. Undefined until all members were known to support
-   * such records.
-   */
+  /** The keyspaces that commands have defined. Undefined before the first decision. */
   readonly definitions?: readonly KeyspaceRecord[] | undefined;
   readonly closing?: Closing | undefined;
   readonly consumers?: readonly ConsumerRecord[] | undefined;

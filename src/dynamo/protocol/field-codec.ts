@@ -22,6 +22,7 @@ export const U32: Codec<number> = { write: (w, n) => w.u32(n), read: (r) => r.u3
 export const VARINT: Codec<number> = { write: (w, n) => w.varint(n), read: (r) => r.varint() };
 export const BYTES: Codec<Buffer> = { write: (w, bytes) => w.bytes(bytes), read: (r) => r.bytes() };
 export const TEXT: Codec<string> = { write: (w, text) => w.text(text), read: (r) => r.text() };
+export const FLAG: Codec<boolean> = enumCodec([false, true], 'flag');
 export const KEYSPACE: Codec<KeyspaceNumber> = { write: U8.write, read: readKeyspace };
 export const SLOT: Codec<Slot> = { write: U16.write, read: readSlot };
 

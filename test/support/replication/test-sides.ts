@@ -24,7 +24,7 @@ import type {
   StoreRequest,
 } from '../../../src/dynamo/protocol/messages/messages.ts';
 import { refusal } from '../../../src/dynamo/protocol/messages/refusals.ts';
-import { isTransferRequest } from '../../../src/dynamo/protocol/messages/transfer-messages.ts';
+import type { TransferRequest } from '../../../src/dynamo/protocol/messages/transfer-messages.ts';
 import type { OutgoingRequest, RequestSender } from '../../../src/dynamo/protocol/peers.ts';
 import { objectReply, watermarksIn } from '../../../src/dynamo/replication/copy-responder.ts';
 import { BatchResponder } from '../../../src/dynamo/replication/fast-path/batch-responder.ts';
@@ -239,4 +239,8 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     hasRelease: () => true,
     memberNumbered: (number) => number - 1,
   };
+}
+
+function isTransferRequest(request: { readonly kind: string }): request is TransferRequest {
+  return request.kind.startsWith('transfer-');
 }

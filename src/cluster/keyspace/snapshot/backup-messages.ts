@@ -8,7 +8,7 @@ import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import {
   BYTES,
   type Codec,
-  enumCodec,
+  FLAG,
   list,
   optional,
   raw,
@@ -79,7 +79,6 @@ export function nameSource({ members, isMerged }: SlotSource): string {
   return `${members.join()} ${isMerged}`;
 }
 
-const FLAG = enumCodec<boolean>([false, true], 'flag');
 const SOURCE = record<SlotSource>({ members: list(VARINT), isMerged: FLAG });
 
 /** The distinct sources, and for each slot the number of its source, from 1, or 0 for none. */

@@ -19,6 +19,7 @@ import type { DiskState } from '../../../dynamo/protocol/disk-state.ts';
 import {
   BYTES,
   converted,
+  FLAG,
   KEYSPACE,
   list,
   optional,
@@ -28,7 +29,6 @@ import {
 } from '../../../dynamo/protocol/field-codec.ts';
 import {
   DISK_STATE,
-  FLAG,
   SCAN_POSITION,
   type ScanPosition,
   WATERMARK,

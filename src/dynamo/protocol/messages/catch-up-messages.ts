@@ -7,6 +7,7 @@ import type { ObjectVersion } from '../../causality/siblings.ts';
 import {
   BYTES,
   enumCodec,
+  FLAG,
   KEYSPACE,
   list,
   optional,
@@ -89,6 +90,6 @@ export const OBJECTS_REQUEST = record({ keyspace: KEYSPACE, keys: list(record(SL
 export const OBJECTS = record({ objects: list(optional(BYTES)) });
 export const TURN_REQUEST = record({ nodes: list(U32), waitedMs: VARINT });
 export const LINK_USE = record<Omit<LinkUse, 'kind'>>({
-  isBusy: enumCodec<boolean>([false, true], 'flag'),
+  isBusy: FLAG,
   waitsSinceMs: optional(VARINT),
 });

@@ -8,6 +8,7 @@ import {
   type Codec,
   enumCodec,
   type Fields,
+  FLAG,
   list,
   optional,
   record,
@@ -79,8 +80,6 @@ export const COMMIT_RECORDS = list(
 );
 
 export const INTENT_SUMMARY = optional(record({ id: TEXT, loggedMs: VARINT, home: GROUP }));
-
-const FLAG = enumCodec([false, true], 'flag');
 
 export const COMMIT_REPLY = record<CommitReply>({
   answer: enumCodec(['yes', 'no', 'undecided', 'prepared'], 'answer'),

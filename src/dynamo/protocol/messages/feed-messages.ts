@@ -8,7 +8,7 @@ import type { DiskState } from '../disk-state.ts';
 import {
   BYTES,
   checked,
-  enumCodec,
+  FLAG,
   KEYSPACE,
   list,
   optional,
@@ -178,7 +178,6 @@ export interface ListedRemovals extends ListedKeys {
 
 type Body<Message> = Omit<Message, 'kind'>;
 
-export const FLAG = enumCodec([false, true], 'flag');
 export const WATERMARK = { write: writeVector, read: readVector };
 export const DISK_STATE = record<DiskState>({ run: VARINT, sequence: VARINT });
 export const SCAN_POSITION = record<ScanPosition>({ slot: SLOT, after: optional(BYTES) });

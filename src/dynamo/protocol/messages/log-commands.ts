@@ -376,11 +376,7 @@ function readCommand(r: ByteReader): Command {
     };
   }
   if (kind === 'pages') return { kind, slot, task: readTask(r) };
-  if (kind === 'write') {
-    const request = readWriteRequest(r);
-    if (request === undefined) throw badBytes('a command has a retired kind of change');
-    return { kind, slot, request };
-  }
+  if (kind === 'write') return { kind, slot, request: readWriteRequest(r) };
   if (kind === 'get-ranges') return { kind: 'get', slot, key: r.bytes(), ranges: RANGES.read(r) };
   if (kind === 'get') return { kind, slot, key: r.bytes() };
   const transaction = r.bytes();

@@ -20,6 +20,7 @@ import {
   BYTES,
   checked,
   enumCodec,
+  FLAG,
   KEYSPACE,
   optional,
   record,
@@ -39,10 +40,6 @@ export type TransferReply =
   /** The flush or the job has not ended, so the request must be repeated. */
   | { readonly kind: 'transfer-pending' }
   | { readonly kind: 'transfer-ended' };
-
-export function isTransferRequest(request: { readonly kind: string }): request is TransferRequest {
-  return request.kind.startsWith('transfer-');
-}
 
 export interface SurveyRequest {
   readonly kind: 'transfer-survey';
@@ -121,7 +118,7 @@ export const TRANSFER_SURVEYED = record<Omit<SurveyReply, 'kind'>>({
   keys: VARINT,
   bytes: VARINT,
   sequence: VARINT,
-  isRebuilding: enumCodec<boolean>([false, true], 'flag'),
+  isRebuilding: FLAG,
 });
 
 export const TRANSFER_WRITTEN = record<TableFiles>({

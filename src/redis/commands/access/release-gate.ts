@@ -7,11 +7,9 @@ import type { Call } from '../call.ts';
 import { replyOf } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
 
-/** Returns the error if a member lacks the release. RESTORE passes the release of its payload. */
-export function checkRelease(
-  { command, environment }: Call,
-  release = command.traits.release,
-): Reply | undefined {
+/** Returns the error if a member lacks the release. */
+export function checkRelease({ command, environment }: Call): Reply | undefined {
+  const { release } = command.traits;
   if (release === undefined || environment.node.servers.hasRelease(release)) return undefined;
   const name = command.name.replace('|', ' ').toUpperCase();
   const why = `this ${name} needs release ${formatRelease(release)} on all nodes`;
