@@ -59,3 +59,21 @@ test('a generator waits for its scheduler, and is closed when it is given up', a
   await rejects(slices.run(steps(), checkActive), /given up/);
   deepEqual(events, ['slice', 'step', 'step', 'step', 'slice', 'step', 'step', 'slice', 'closed']);
 });
+
+test('a task of many short runs gets as much time from a scheduler as one long run', async () => {
+  let nowMs = 0;
+  const slices = TimeSlices.scheduledBy({ ...nodeClock(), monotonicMs: () => nowMs }, async () => {
+    await new Promise(setImmediate);
+    return 10;
+  });
+  function* takeSteps(count: number): Generator<void, void> {
+    for (let step = 0; step < count; step++) {
+      nowMs += 1;
+      yield;
+    }
+  }
+  const longRun = slices.run(takeSteps(2_000));
+  for (let run = 0; run < 100; run++) await slices.run(takeSteps(1));
+  ok(nowMs <= 220, `the short runs ended after ${nowMs} ms`);
+  await longRun;
+});

@@ -1,7 +1,7 @@
 // Lets long work share the event loop. After a few milliseconds it waits for its next time slice,
 // so that other clients and the heartbeats of other nodes are served in between.
 //
-// Tasks that use the same instance share its slices, and resume in the order in which they paused.
+// Tasks that use the same instance take turns, and resume in the order in which they paused.
 // So a thousand large requests delay other clients no longer than one does.
 
 import type { MaybePromise } from '../maybe-promise.ts';
@@ -25,6 +25,8 @@ export class TimeSlices {
   readonly #clock: Clock;
   readonly #owner: Abortable | undefined;
   #scheduler: SliceScheduler | undefined;
+  /** Whether a paused task may resume in the rest of another task's slice. */
+  #sharesSlices = true;
   #endMs: number;
   /** Defined while paused tasks are being resumed. */
   #paused: PromiseWithResolvers<void>[] | undefined;
@@ -39,10 +41,15 @@ export class TimeSlices {
     this.#endMs = clock.monotonicMs() + SLICE_MS;
   }
 
-  /** Returns an instance that gets all its slices, including the first, from a scheduler. */
+  /**
+   * Returns an instance that gets all its slices, including the first, from a scheduler. Each task
+   * that resumes gets its own slice. In a shared slice, a task that awaits a promise after each
+   * step would lose the rest of the time to a task that does not.
+   */
   static scheduledBy(clock: Clock, scheduler: SliceScheduler): TimeSlices {
     const slices = new TimeSlices(clock);
     slices.#scheduler = scheduler;
+    slices.#sharesSlices = false;
     slices.#endMs = Number.NEGATIVE_INFINITY;
     return slices;
   }
@@ -50,11 +57,13 @@ export class TimeSlices {
   /** Returns an instance that gets one slice in each tick, so a short task waits for no tick. */
   static oncePerTick(clock: Clock): TimeSlices {
     let tickEnd: Promise<void> | undefined;
-    return TimeSlices.scheduledBy(clock, async () => {
+    const slices = TimeSlices.scheduledBy(clock, async () => {
       await tickEnd;
       tickEnd = new Promise((resolve) => clock.atTickEnd(resolve));
       return SLICE_MS;
     });
+    slices.#sharesSlices = true;
+    return slices;
   }
 
   /** Returns undefined while the time slice lasts, and otherwise a promise for the next slice. */
@@ -76,7 +85,7 @@ export class TimeSlices {
     const clock = this.#clock;
     this.#paused = paused;
     for (let task = paused.shift(); task !== undefined; task = paused.shift()) {
-      if (clock.monotonicMs() >= this.#endMs) {
+      if (!this.#sharesSlices || clock.monotonicMs() >= this.#endMs) {
         const sliceMs = await (this.#scheduler?.() ?? sleep(clock, 0));
         this.#endMs = clock.monotonicMs() + (sliceMs ?? SLICE_MS);
       }
