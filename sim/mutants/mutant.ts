@@ -20,6 +20,8 @@ export interface Mutant {
   readonly becomes: string;
   /** Makes the mutant the canary of an oracle: some seed must yield a matching finding. */
   readonly oracle?: RegExp;
+  /** With `oracle`: the seed at which the search begins, because earlier seeds miss the mutant. */
+  readonly firstSeed?: number;
   /** Whether the mutant is tested with short-run.ts, which ignores `faultProfile` and `load`. */
   readonly isShort?: boolean;
   /**

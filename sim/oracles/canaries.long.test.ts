@@ -12,11 +12,11 @@ const LOAD = { linear: 0, counters: 0 };
 const NODES = 3;
 
 describe('the canaries are detected', () => {
-  for (const { name, caughtAs, options } of CANARIES) {
+  for (const { name, caughtAs, options, firstSeed = 1 } of CANARIES) {
     it(name, async (t) => {
       const load = { ...LOAD, ...options.load };
       const scenario = { nodes: NODES, ...options, load, stopsAt: caughtAs };
-      for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+      for (let seed = firstSeed; seed < firstSeed + SEEDS_MAX; seed++) {
         const { findings } = await runScenario(seed, scenario);
         // A sabotaged node may fail its assertions too, but only the oracle counts here.
         takeInternalErrors();

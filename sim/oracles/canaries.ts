@@ -39,12 +39,16 @@ const FIRST_START_MS_MAX = 13_000;
 const WITHOUT_FAULTS = { faultProfile: onlyFaults(), load: { isLasting: true } };
 /** Replicas miss writes, and fallbacks take their place. */
 const WITH_OUTAGES = { ...WITHOUT_FAULTS, faultProfile: onlyFaults('hasPartitions', 'hasCrashes') };
+/** The oracle reports after a long wait, in which tiny tables would be compacted and scrubbed. */
+const LONG_WAIT = { storage: UNFLUSHED, faultProfile: onlyFaults() };
 
 export interface Canary {
   readonly name: string;
   /** Matches the finding that the oracle must report. */
   readonly caughtAs: RegExp;
   readonly options: ScenarioOptions;
+  /** The seed at which the search begins, because earlier seeds miss the defect. */
+  readonly firstSeed?: number;
 }
 
 export const CANARIES: readonly Canary[] = [
@@ -85,7 +89,11 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'coordinators that report every write as indeterminate',
     caughtAs: /^not served:/,
-    options: { saboteur: (host) => tampering(host, { say: asIndeterminate }) },
+    options: {
+      ...LONG_WAIT,
+      saboteur: (host) => tampering(host, { say: asIndeterminate }),
+      nodes: 5,
+    },
   },
   {
     name: 'followers that confirm no entry of the replicated log',
@@ -100,12 +108,15 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a node that stores no copies',
     caughtAs: /^undelivered:/,
-    options: { saboteur: onlyOn('n1', (host) => tampering(host, { hear: turnStoresIntoReads })) },
+    options: {
+      ...LONG_WAIT,
+      saboteur: onlyOn('n1', (host) => tampering(host, { hear: turnStoresIntoReads })),
+    },
   },
   {
     name: 'a cluster that never completes a purge',
     caughtAs: /^not forgotten:/,
-    options: { saboteur: (host) => tampering(host, { hear: withoutPurge }) },
+    options: { ...LONG_WAIT, saboteur: (host) => tampering(host, { hear: withoutPurge }) },
   },
   {
     name: 'a client that records contexts but sends none: false siblings',
@@ -141,6 +152,7 @@ export const CANARIES: readonly Canary[] = [
     name: 'a client that claims a session but sends no session token',
     caughtAs: /^session:/,
     options: { after: () => undefined },
+    firstSeed: 4,
   },
   {
     name: 'a client that writes a key while its pipeline is still reading it',

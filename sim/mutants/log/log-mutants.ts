@@ -24,6 +24,7 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a leader ignores the newer values that its followers report',
     oracle: /^out of real-time order:/,
+    firstSeed: 13,
     isSerial: true,
     file: BATCH,
     text: 'reads.learn(checked.newer)',

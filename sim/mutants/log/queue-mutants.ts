@@ -68,6 +68,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'RPUSH adds elements at the wrong end',
     oracle: /^out of order:/,
+    firstSeed: 5,
     file: 'src/parts/datatypes/lists.ts',
     text: "if (end === 'left') this.#tree.insertAt(0, entries.reverse());",
     becomes: 'if (end) this.#tree.insertAt(0, entries.reverse());',

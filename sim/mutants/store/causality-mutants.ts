@@ -91,6 +91,7 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a merge loses what the other side of a split has counted',
     oracle: /^counted wrong:/,
+    firstSeed: 4,
     file: 'src/dynamo/causality/counter.ts',
     text: 'if (!covers(other.context, { actor, counter: last })) return true;',
     becomes: 'if (!covers(other.context, { actor, counter: last })) return false;',

@@ -17,6 +17,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
     text: 'leaseholder === undefined ? others : [leaseholder]',
     becomes: 'others',
     oracle: /^(stale read|read goes back)/,
+    firstSeed: 6,
     isSerial: true,
     hasLeases: true,
     faultProfile: [],

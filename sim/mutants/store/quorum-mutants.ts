@@ -31,7 +31,17 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
     text: 'decidePut(firstAttempt.verdicts)',
     becomes: "'settled'",
     faultProfile: ['hasSkewedClocks', 'hasSlowNetwork'],
-    load: { operations: [40, 60], thinkMs: [5, 20] },
+    nodes: 3,
+    // With one key and no deletes, most reads follow puts through nodes with different clocks.
+    load: {
+      sessions: 0,
+      linear: 0,
+      counters: 0,
+      keys: { siblings: ['a'], latest: ['x'] },
+      isLasting: true,
+      operations: [40, 60],
+      thinkMs: [5, 20],
+    },
   },
   {
     name: 'the copy of the coordinator counts before it is durable',
@@ -117,5 +127,9 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
     file: 'src/dynamo/membership/failure-detector.ts',
     text: 'return phi + this.#failuresOf(record, nowMs);',
     becomes: 'return phi;',
+    // The defect shows in the phase after the faults, in which one node stays broken.
+    faultProfile: [],
+    nodes: 3,
+    load: { clients: 1, sessions: 0, pipelines: 0, linear: 0, counters: 0 },
   },
 ];
