@@ -9,9 +9,11 @@ import { formatReport } from './routine-command.ts';
 import { runRoutine } from './routine-run.ts';
 
 const RUNS = 4;
+/** Six nodes take twice as long as three, so only one of the four runs in CI has six. */
+const SEEDS = isThorough ? [1, 2, 3, 4, 5, 6, 7, 8] : [1, 2, 3, 8];
 
-for (let index = 0; index < (isThorough ? 2 * RUNS : RUNS); index++) {
-  const seed = index + 1;
+for (const seed of SEEDS) {
+  const index = seed - 1;
   const nodes = (index + Math.floor(index / RUNS)) % 2 === 0 ? 3 : 6;
   const events = Object.keys(EVENTS).filter((_, row) => row % RUNS === index % RUNS);
   test(`clients notice no routine event, seed ${seed}`, async () => {

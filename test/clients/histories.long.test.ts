@@ -7,9 +7,11 @@ import { findViolation } from '../support/histories/history-checker.ts';
 import { recordHistory } from '../support/histories/history-recorder.ts';
 import { listExcuses } from '../support/histories/order-rules.ts';
 import { electLeaders, SocketTarget } from '../support/histories/socket-target.ts';
-import { seedsFrom } from '../support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';
 import { IS_PARTITIONED } from '../support/shapes/shaped-cluster.ts';
 import { LINEARIZABLE_DATABASE, useSharedCluster } from '../support/shapes/shared-cluster.ts';
+
+const DEFAULT_KEYSPACE_SEEDS = isThorough ? 6 : 3;
 
 for (const database of [0, LINEARIZABLE_DATABASE]) {
   test(`one order explains each history of database ${database}`, async (t) => {
@@ -22,7 +24,7 @@ for (const database of [0, LINEARIZABLE_DATABASE]) {
       MIX_NAMES.map(async (mix) => {
         const target = new SocketTarget(ports, database);
         t.after(() => target.close());
-        for (const seed of seedsFrom(1, isLinearizable ? 2 : 6)) {
+        for (const seed of seedsFrom(1, isLinearizable ? 2 : DEFAULT_KEYSPACE_SEEDS)) {
           const history = await recordHistory(target, generatePlan(mix, seed));
           const violation = findViolation(history, excuses);
           if (violation !== undefined) fail(violation);

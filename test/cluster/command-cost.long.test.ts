@@ -7,6 +7,7 @@ import { deepEqual } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { COMMAND_KINDS, type KindName } from '../../bench/cost/command-kinds.ts';
 import { CostMeter, type Load, ROLES, type Role } from '../../bench/cost/cost-meter.ts';
+import { longTest } from '../support/inputs/test-repeats.ts';
 
 const COUNTS = ['leaderHeap', 'followerHeap', 'betweenNodes'] as const;
 type Bytes = Record<(typeof COUNTS)[number], number>;
@@ -98,7 +99,7 @@ test('commands stay within their limits of heap bytes and network bytes', async 
   await checkLimits(t, meter, CASES);
 });
 
-test('the commands of a lone client stay within their limits', async (t) => {
+longTest('the commands of a lone client stay within their limits', async (t) => {
   const meter = await CostMeter.start({ nodes: 3, memory: '1gb', optimizesEarly: true });
   t.after(() => meter.stop());
   for (const { load } of LONE_CASES) await meter.warmUp(load, WARM_UP_ROUNDS);

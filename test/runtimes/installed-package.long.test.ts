@@ -10,14 +10,15 @@ import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { ROOT } from '../../scripts/checkout.js';
 import { runJob } from '../../scripts/test-job.js';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installPackage } from '../support/install-package.ts';
 import { untilNothingIsLeft } from '../support/leftovers.ts';
 import { requires, toolPath } from '../support/tools.ts';
 
 /** These tests run on the pinned Node.js, against nodes of the package. */
-const CLIENT_TESTS = [
-  'test/runtimes/served-runtime.test.ts',
-  'test/differential/commands.test.ts',
+const CLIENT_TESTS = ['test/runtimes/served-runtime.test.ts', 'test/differential/commands.test.ts'];
+/** The release suite adds these tests. */
+const FURTHER_CLIENT_TESTS = [
   'test/differential/bytes-in-replies.test.ts',
   'test/differential/keyspace-events.test.ts',
   'test/differential/pubsub.test.ts',
@@ -101,10 +102,12 @@ async function testNode(t: TestContext, project: string, node: string): Promise<
     await run(project, [node, program, 'config', 'check', join(out, 'n3/kvorum.toml')]);
   });
 
-  await t.test('replies as Redis does, and runs job queues', requires('redis7'), async (t) => {
-    const env = { TESTED_NODE: node, TESTED_PROGRAM: program };
-    const { failed, output, passed } = await runJob(CLIENT_TESTS, { shape: 'three-nodes', env });
-    ok(failed === 0 && passed >= CLIENT_TESTS.length, output);
+  await t.test('serves clients as Redis does', requires('redis7'), async (t) => {
+    const files = [...CLIENT_TESTS, ...(isThorough ? FURTHER_CLIENT_TESTS : [])];
+    // The further cases of these files do not depend on the version of Node.js.
+    const env = { TESTED_NODE: node, TESTED_PROGRAM: program, KVORUM_FUZZ: '1' };
+    const { failed, output, passed } = await runJob(files, { shape: 'three-nodes', env });
+    ok(failed === 0 && passed >= files.length, output);
     t.diagnostic(`${passed} tests have passed`);
   });
 

@@ -152,11 +152,13 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
       await ledByNew.check();
     }
   });
-  await t.test('a restore refuses a cluster of 0.2.0', async (t) => {
-    const program = await installRelease(RELEASE_WITHOUT_CONDITIONS, t);
-    const args = restoreArgs(await startCluster({ nodes: 1, owner: t, program, configuration }));
-    match((await runKvorum(args)).stderr, /a release before 0\.6\.0.*NOT_UPGRADED/s);
-  });
+  if (isThorough) {
+    await t.test('a restore refuses a cluster of 0.2.0', async (t) => {
+      const program = await installRelease(RELEASE_WITHOUT_CONDITIONS, t);
+      const args = restoreArgs(await startCluster({ nodes: 1, owner: t, program, configuration }));
+      match((await runKvorum(args)).stderr, /a release before 0\.6\.0.*NOT_UPGRADED/s);
+    });
+  }
   await t.test('neither program restores a document into a cluster of 0.5.0', async (t) => {
     const program = await installRelease(RELEASE_WITHOUT_DOCUMENTS, t);
     await checkRestoreOfDocuments(cluster, { program, owner: t });
