@@ -396,7 +396,7 @@ export class SimCluster {
 
   /** Whether the running node `name` considers `other` reachable and would send requests to it. */
   wouldSendTo(name: string, other: string): boolean {
-    const state = this.#nodes.get(name)?.metrics().health.get(other)?.state;
+    const state = this.#nodes.get(name)?.healthOf(other)?.state;
     return state === 'alive' || state === 'suspect';
   }
 

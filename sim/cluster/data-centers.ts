@@ -124,7 +124,7 @@ export class SimDataCenters {
   async waitForMembership(): Promise<void> {
     const { names } = this.cluster;
     await this.world.runUntil(() =>
-      names.every((name) => this.cluster.node(name)?.metrics().membersAlive === names.length),
+      names.every((name) => this.cluster.node(name)?.membersAlive === names.length),
     );
   }
 
@@ -153,7 +153,7 @@ export class SimDataCenters {
     if (how === 'cut') this.world.network.partition(names, others);
     else for (const name of names) this.cluster.crash(name);
     await this.world.runUntil(() =>
-      others.every((name) => this.node(name).metrics().membersAlive === others.length),
+      others.every((name) => this.node(name).membersAlive === others.length),
     );
   }
 

@@ -222,7 +222,7 @@ export class AddressScenario {
       present.sort((one, other) => one.name.localeCompare(other.name));
       const addresses = present.map(({ peerAddress }) => peerAddress).join(' ');
       const isIdle = epoch > 1 && placement.moving === undefined && node.slotsRebuilding === 0;
-      const isConnected = node.metrics().membersAlive === machines.length;
+      const isConnected = node.membersAlive === machines.length;
       return isIdle && isConnected && addresses === machines.map((on) => `${on}:9000`).join(' ');
     };
     await this.world.pollUntil(() => machines.every(isWhole), WAIT_MS);

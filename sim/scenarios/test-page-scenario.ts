@@ -87,7 +87,7 @@ export class PageScenario {
   async waitForMembers(): Promise<void> {
     const nodes = this.cluster.running();
     await this.world.runUntil(() => {
-      return nodes.every((node) => node.metrics().membersAlive === nodes.length);
+      return nodes.every((node) => node.membersAlive === nodes.length);
     });
   }
 }

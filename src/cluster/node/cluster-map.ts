@@ -398,6 +398,10 @@ export class ClusterMap implements ClusterView {
     return this.gossip.heartbeat(member).load;
   }
 
+  countAlive(): number {
+    return this.present.filter((member) => this.isAlive(member)).length;
+  }
+
   /** Whether gossip shows that the member is running. Its heartbeat is then current. */
   isRunning(member: MemberIndex): boolean {
     return member === this.self || (this.gossip.detector.isAlive(member) && !this.isLost(member));

@@ -38,6 +38,7 @@ import { collectMetrics } from './assembly/collect-metrics.ts';
 import { Components, type LoadedState } from './assembly/components.ts';
 import { startComponents, stopComponents } from './assembly/lifecycle.ts';
 import type { Backup } from './backup.ts';
+import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { HealthCondition } from './conditions/condition.ts';
 import type { Outcome } from './control/decisions/controller.ts';
@@ -64,7 +65,7 @@ import {
 } from './served-requests.ts';
 import type { ServerLink } from './server-link.ts';
 import type { StartProgress } from './start-progress.ts';
-import type { ClusterInfo, DataCenterStatus } from './status.ts';
+import type { ClusterInfo, DataCenterStatus, MemberHealth } from './status.ts';
 import type { ChangeLibraries, Store } from './store.ts';
 
 export class Node implements Store {
@@ -295,6 +296,17 @@ export class Node implements Store {
 
   metrics(): NodeMetrics {
     return collectMetrics(this.#components);
+  }
+
+  /** A part of metrics() that is cheap enough to be polled. */
+  get membersAlive(): number {
+    return this.#map.countAlive();
+  }
+
+  /** Returns one entry of `metrics().health`, or undefined if no present member has the name. */
+  healthOf(name: string): MemberHealth | undefined {
+    const member = this.#map.present.findLast((each) => this.#map.nameOf(each) === name);
+    return member === undefined ? undefined : memberHealth(this.#map, member);
   }
 
   /** Returns what is wrong with the cluster, the worst first. */

@@ -30,7 +30,7 @@ class Cluster {
 
   /** Waits until each node in `among` sees `count` members alive. */
   untilAlive(count: number, among: readonly string[] = this.#cluster.names): Promise<void> {
-    const isSeen = (name: string) => this.#cluster.node(name)?.metrics().membersAlive === count;
+    const isSeen = (name: string) => this.#cluster.node(name)?.membersAlive === count;
     return this.world.runUntil(() => among.every(isSeen));
   }
 

@@ -40,7 +40,7 @@ test('a text, a counter and an overwrite on three isolated nodes leave a value',
   await world.runFor(100);
   await write('n2', editOf('expiry', `${node('n2').wallMs() + 3_600_000}`), { w: 1 });
   for (const name of ['n1', 'n2']) world.network.rejoin(name);
-  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  await world.runUntil(() => cluster.running().every((each) => each.membersAlive === 3));
   for (const name of cluster.names) {
     const found = await world.settle(node(name).get({ keyspace, key, r: 'all' }));
     equal(found.kind === 'found' ? String(found.values[0]?.value) : found.kind, '300');

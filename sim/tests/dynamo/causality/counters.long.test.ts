@@ -48,7 +48,7 @@ class Counts {
 
   waitUntilConnected(): Promise<void> {
     const { world, cluster } = this;
-    return world.runUntil(() => cluster.running().every((n) => n.metrics().membersAlive === 3));
+    return world.runUntil(() => cluster.running().every((n) => n.membersAlive === 3));
   }
 
   write(name: string, key: Buffer, change: Change): Promise<WriteOutcome> {

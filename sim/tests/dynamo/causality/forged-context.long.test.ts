@@ -47,9 +47,7 @@ for (const [what, forge] of FORGERIES) {
     const world = new SimWorld(1);
     const cluster = new SimCluster(world, 3);
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-    await world.runUntil(() =>
-      cluster.running().every((node) => node.metrics().membersAlive === 3),
-    );
+    await world.runUntil(() => cluster.running().every((node) => node.membersAlive === 3));
     const nodes = cluster.running() as [Node, Node, Node];
     let context: VersionVector = [];
     for (const node of nodes) {

@@ -27,9 +27,7 @@ async function startedCluster(saboteur?: Saboteur, seed = 1): Promise<[SimWorld,
 
 async function waitForMembership(world: SimWorld, cluster: SimCluster): Promise<void> {
   const { length } = cluster.running();
-  await world.runUntil(() =>
-    cluster.running().every((node) => node.metrics().membersAlive === length),
-  );
+  await world.runUntil(() => cluster.running().every((node) => node.membersAlive === length));
 }
 
 async function crashAndRestart(world: SimWorld, cluster: SimCluster, name: string): Promise<void> {

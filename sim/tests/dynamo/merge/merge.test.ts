@@ -29,7 +29,7 @@ class MergeFixture {
   async open(): Promise<this> {
     const { world, cluster } = this;
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-    await world.runUntil(() => cluster.running().every((n) => n.metrics().membersAlive === 3));
+    await world.runUntil(() => cluster.running().every((n) => n.membersAlive === 3));
     return this;
   }
 

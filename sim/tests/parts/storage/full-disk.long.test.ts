@@ -35,7 +35,7 @@ class Scenario {
     const { cluster, world } = this;
     assert.ok(await world.settle(cluster.start(name)), `${name} starts`);
     const { length } = cluster.running();
-    const isSeen = () => cluster.running().every((node) => node.metrics().membersAlive === length);
+    const isSeen = () => cluster.running().every((node) => node.membersAlive === length);
     await world.runUntil(isSeen);
   }
 

@@ -37,6 +37,6 @@ export function collectMetrics(node: Components): NodeMetrics {
     health: new Map(
       present.map((member) => [node.map.nameOf(member), memberHealth(node.map, member)]),
     ),
-    membersAlive: present.filter((member) => node.map.isAlive(member)).length,
+    membersAlive: node.map.countAlive(),
   };
 }

@@ -38,7 +38,7 @@ class Scenario {
   async waitForMembership(): Promise<void> {
     const { length } = this.cluster.running();
     await this.world.runUntil(() =>
-      this.cluster.running().every((node) => node.metrics().membersAlive === length),
+      this.cluster.running().every((node) => node.membersAlive === length),
     );
   }
 

@@ -145,6 +145,6 @@ test('nodes that restart during an outage keep hearing each other', async () => 
   for (const name of ['n1', 'n2']) await s.restart(name);
   for (let seconds = 0; seconds < 10; seconds++) {
     await s.world.runFor(1_000);
-    for (const node of s.cluster.running()) equal(node.metrics().membersAlive, 2);
+    for (const node of s.cluster.running()) equal(node.membersAlive, 2);
   }
 });

@@ -241,7 +241,7 @@ test('the metrics and INFO name the data centers', async () => {
   const sim = await begin({ sites: { east: 2, west: 1 } });
   await sim.cutOff(['n3'], 'cut');
   const node = sim.node('n3');
-  await sim.world.runUntil(() => node.metrics().membersAlive === 1);
+  await sim.world.runUntil(() => node.membersAlive === 1);
   const view = { running: () => node } as unknown as ProcessView;
   const read = (name: string) => {
     const row = DATA_CENTER_ROWS.find((each) => each.name === `kvorum_data_center_${name}`);

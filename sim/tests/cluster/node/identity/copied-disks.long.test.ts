@@ -179,7 +179,7 @@ test('a member that has never met the original does not admit its copy', async (
   ok(s.node('x').addressGuard.isMuted);
   equal(s.node('x').served().writes, 'none');
   equal(s.node('c').topology.members.find(({ name }) => name === 'n1')?.peerAddress, 'a:9000');
-  equal(s.node('c').metrics().membersAlive, 1);
+  equal(s.node('c').membersAlive, 1);
 });
 
 test('a member does not follow copies whose list has it elsewhere', async () => {

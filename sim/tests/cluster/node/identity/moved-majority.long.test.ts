@@ -12,7 +12,7 @@ async function moveMajority(s: AddressScenario, from: string, list: string): Pro
   s.move(from, machines.join(' '));
   await s.startAll(list, machines.join(' '));
   await s.world.pollUntil(
-    () => machines.every((each) => s.node(each).metrics().membersAlive === machines.length),
+    () => machines.every((each) => s.node(each).membersAlive === machines.length),
     15_000,
   );
   await s.world.runFor(3_000);

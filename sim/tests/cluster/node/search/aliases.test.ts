@@ -50,7 +50,7 @@ test('a node that has missed an update does not answer from the former index', a
   const { scenario, world, nodeOf, send, findInShop } = await beginWithAlias();
   await findInShop('n3');
   world.network.isolate('n3');
-  await world.runUntil(() => nodeOf('n1').metrics().membersAlive === 2);
+  await world.runUntil(() => nodeOf('n1').membersAlive === 2);
   equal(await send('FT.ALIASUPDATE shop notes'), 'OK');
   match(await scenario.errorOf('n3', ...queryOf('*', 'shop')), /\[NO_ANSWER\]$/);
   world.network.rejoin('n3');

@@ -110,7 +110,7 @@ test('a node that has missed FT.ALTER does not call the new field unknown', asyn
   const { scenario, world, nodeOf, find } = await beginSearch();
   await find('n3');
   world.network.isolate('n3');
-  await world.runUntil(() => nodeOf('n1').metrics().membersAlive === 2);
+  await world.runUntil(() => nodeOf('n1').membersAlive === 2);
   equal(await scenario.send('n1', 'FT.ALTER', 'docs', 'SCHEMA', 'ADD', 'shape', 'TAG'), 'OK');
   const query = [...queryOf('@shape:{round}'), 'DIALECT', 2];
   match(await scenario.errorOf('n3', ...query), /\[NO_ANSWER\]$/);
@@ -151,7 +151,7 @@ test('a dropped keyspace takes its indexes along', async () => {
 test('a node that is cut off denies no index that it may have missed', async () => {
   const { scenario, world, nodeOf } = await beginSearch();
   world.network.isolate('n3');
-  await world.runUntil(() => nodeOf('n3').metrics().membersAlive === 1);
+  await world.runUntil(() => nodeOf('n3').membersAlive === 1);
   equal(await scenario.send('n1', ...CREATE.with(1, 'second')), 'OK');
   match(await scenario.errorOf('n3', 'FT.INFO', 'second'), /\[NO_ANSWER\]$/);
   world.network.rejoin('n3');

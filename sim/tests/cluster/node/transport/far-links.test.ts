@@ -248,6 +248,6 @@ test('idle data centers exchange less than 5 KB/s, and notice a stalled link', a
   for (const from of sim.in('east')) {
     for (const to of sim.in('west')) sim.world.network.loseLargeFrames(from, to, 9_000);
   }
-  const isNoticed = (name: string) => sim.node(name).metrics().membersAlive === 3;
+  const isNoticed = (name: string) => sim.node(name).membersAlive === 3;
   await sim.world.pollUntil(() => sim.cluster.names.every(isNoticed), 70_000);
 });

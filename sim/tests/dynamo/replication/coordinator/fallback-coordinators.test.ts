@@ -39,9 +39,7 @@ class Outage {
 
   async #waitForMembership(): Promise<void> {
     const running = this.cluster.running();
-    await this.world.runUntil(() =>
-      running.every((node) => node.metrics().membersAlive === running.length),
-    );
+    await this.world.runUntil(() => running.every((node) => node.membersAlive === running.length));
   }
 
   node(name: string | undefined): Node {

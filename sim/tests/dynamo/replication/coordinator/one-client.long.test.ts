@@ -79,10 +79,7 @@ class Client {
     else if (world.random.chance(0.5)) cluster.crash(this.#downNode as string);
     else await world.settle(cluster.stop(this.#downNode as string), 10_000);
     const nodes = cluster.running();
-    await world.runUntil(
-      () => nodes.every((node) => node.metrics().membersAlive === nodes.length),
-      60_000,
-    );
+    await world.runUntil(() => nodes.every((node) => node.membersAlive === nodes.length), 60_000);
   }
 
   async letExpire(): Promise<void> {

@@ -237,7 +237,7 @@ test('an impossible consistency level is rejected with a suggested fix', async (
 test('one data center of a new cluster serves before the other one starts', async () => {
   const deployment = new SimDataCenters(8);
   await deployment.world.settle(Promise.all(EAST.map((name) => deployment.cluster.start(name))));
-  const isTogether = (name: string) => deployment.node(name).metrics().membersAlive === EAST.length;
+  const isTogether = (name: string) => deployment.node(name).membersAlive === EAST.length;
   await deployment.world.runUntil(() => EAST.every(isTogether));
   equal(await deployment.value('n1', 'key'), undefined);
   equal((await deployment.put('n2', 'key', 'value')).kind, 'ok');

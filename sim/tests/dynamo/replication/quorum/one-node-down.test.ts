@@ -20,7 +20,7 @@ async function withoutLeader() {
   const cluster = new SimCluster(world, 5, { storage: {}, antiEntropyMs: 600_000 });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   const seeAlive = (count: number) => {
-    return cluster.running().every((node) => node.metrics().membersAlive === count);
+    return cluster.running().every((node) => node.membersAlive === count);
   };
   await world.runUntil(() => seeAlive(5) && cluster.isRebuilt());
   const primaries = cluster.holders(`${LATEST}/${AT.key}`) as Three;

@@ -55,7 +55,7 @@ test('the node that was away reads what its neighbour wrote, although that is do
   equal(await sim.send('n1', 'SET', 'a', 'new'), 'OK');
   sim.cluster.crash('n1');
   await sim.world.settle(sim.cluster.start('n2'));
-  await sim.world.runUntil(() => sim.node('n2').metrics().membersAlive === 4);
+  await sim.world.runUntil(() => sim.node('n2').membersAlive === 4);
   deepEqual(await sendAll(sim, 'n2', 'GET a'), ['new']);
 });
 
@@ -81,7 +81,7 @@ async function measureFailover(sites: Record<string, number>, gossip: 'lan' | 'w
   const fromMs = world.nowMs;
   equal(await sim.send(other, 'INCR', 'n'), 3);
   const servedMs = world.nowMs - fromMs;
-  await world.runUntil(() => sim.node(other).metrics().membersAlive < sim.cluster.names.length);
+  await world.runUntil(() => sim.node(other).membersAlive < sim.cluster.names.length);
   return { servedMs, downMs: world.nowMs - fromMs };
 }
 

@@ -34,7 +34,7 @@ for (const [kind, keyspace] of Object.entries(KEYSPACES)) {
     const sim = await loseDisk();
     await sim.world.settle(sim.cluster.start('n4'));
     match(errorOf(await sim.send('n4', 'GET', 'k')), /others are being rebuilt; safe to retry/);
-    await sim.world.runUntil(() => sim.node('n4').metrics().membersAlive === 4);
+    await sim.world.runUntil(() => sim.node('n4').membersAlive === 4);
     const lines = ['GET k', 'KEYS h', 'HGET h f', 'INCR n'];
     const replies = lines.map((line) => sim.cluster.connect('n4').send(...line.split(' ')));
     ok(sim.cluster.slotsRebuilding('n4'), 'the copy is being rebuilt');
@@ -44,7 +44,7 @@ for (const [kind, keyspace] of Object.entries(KEYSPACES)) {
   test(`${kind}: a rebuilding only copy answers alone during a cut`, async () => {
     const sim = await loseDisk();
     await sim.world.settle(sim.cluster.start('n4'));
-    await sim.world.runUntil(() => sim.node('n4').metrics().membersAlive === 4);
+    await sim.world.runUntil(() => sim.node('n4').membersAlive === 4);
     sim.world.network.partition(sim.in('east'), sim.in('west'));
     await sim.world.runFor(20_000);
     ok(sim.cluster.slotsRebuilding('n4'), 'the copy is being rebuilt');

@@ -48,7 +48,7 @@ class Scenario {
 
   async #waitForMembership(): Promise<void> {
     const running = this.cluster.running();
-    const seesAll = (node: Node) => node.metrics().membersAlive === running.length;
+    const seesAll = (node: Node) => node.membersAlive === running.length;
     await this.world.runUntil(() => running.every(seesAll));
   }
 

@@ -36,7 +36,7 @@ class Scenario {
     await this.world.settle(this.cluster.start(name));
     const { length } = this.cluster.running();
     await this.world.runUntil(() =>
-      this.cluster.running().every((node) => node.metrics().membersAlive === length),
+      this.cluster.running().every((node) => node.membersAlive === length),
     );
   }
 
@@ -44,7 +44,7 @@ class Scenario {
     await this.world.settle(this.cluster.stop(name));
     const { length } = this.cluster.running();
     await this.world.runUntil(() =>
-      this.cluster.running().every((node) => node.metrics().membersAlive === length),
+      this.cluster.running().every((node) => node.membersAlive === length),
     );
   }
 

@@ -80,7 +80,7 @@ test('mergeable commands need neither the log nor the link, before and during a 
   equal(sim.countCrossings(/ (log|read|compare|coordinate)-/), 0);
   sim.world.network.geography.stop('east', 'west');
   await assertServedLocally(sim, 'unnoticed');
-  equal(sim.node('n1').metrics().membersAlive, 6, 'gossip has not noticed the cut yet');
+  equal(sim.node('n1').membersAlive, 6, 'gossip has not noticed the cut yet');
   await sim.noticeCut();
   await assertServedLocally(sim, 'noticed');
 });

@@ -237,7 +237,7 @@ test("a read succeeds although the leader's disk is full", async () => {
   cluster.crash(leader);
   world.network.rejoin(last);
   await world.settle(cluster.start(leader));
-  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  await world.runUntil(() => cluster.running().every((each) => each.membersAlive === 3));
   world.node(leader).directory.setCapacity(1);
   await world.runUntil(() => node(leader).metrics().engine.state === 'disk-full', 20_000);
   const read = await world.settle(node(leader).get({ keyspace: LINEAR.number, key: KEY }));
@@ -264,7 +264,7 @@ test('a returning leader acquires a new term for keys it has not read yet', asyn
   cluster.crash(leader);
   world.network.rejoin(last);
   await world.settle(cluster.start(leader));
-  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  await world.runUntil(() => cluster.running().every((each) => each.membersAlive === 3));
   equal(await read(leader, KEY), 'second');
   // While the leader is unreachable, the other nodes promise a later term.
   world.network.isolate(leader);
@@ -326,7 +326,7 @@ async function checkDeposedLeader(areLost: boolean): Promise<void> {
   cluster.crash(leader);
   world.node(leader).quartz.setSkew(100_000);
   await world.settle(cluster.start(leader));
-  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  await world.runUntil(() => cluster.running().every((each) => each.membersAlive === 3));
   if (areLost) for (const name of others) world.node(name).directory.failNextSync();
   equal(await read(), areLost ? 'no-answer' : 'first');
   network.isolate(leader);

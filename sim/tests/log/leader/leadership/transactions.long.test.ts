@@ -89,9 +89,7 @@ for (const size of [3, 4]) {
       );
       deepEqual(failures, [], `while ${name} restarts`);
       world.network.healAll();
-      await world.runUntil(() =>
-        cluster.running().every((each) => each.metrics().membersAlive === size),
-      );
+      await world.runUntil(() => cluster.running().every((each) => each.membersAlive === size));
     }
     await world.settle(cluster.closeAll());
   });

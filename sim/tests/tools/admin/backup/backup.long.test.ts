@@ -51,7 +51,7 @@ class BackupScenario {
   async waitForMembers(count: number): Promise<void> {
     const { running } = this.cluster;
     const nodes = () => running.call(this.cluster);
-    await this.world.runUntil(() => nodes().every((n) => n.metrics().membersAlive === count));
+    await this.world.runUntil(() => nodes().every((n) => n.membersAlive === count));
   }
 
   node(name: string): Node {

@@ -23,7 +23,7 @@ class Scenario {
 
   /** Waits until each of `names` sees `count` members alive. */
   waitForMembers(count: number, ...names: readonly string[]): Promise<void> {
-    const isSeen = (name: string) => this.cluster.node(name)?.metrics().membersAlive === count;
+    const isSeen = (name: string) => this.cluster.node(name)?.membersAlive === count;
     return this.world.runUntil(() => names.every(isSeen));
   }
 
@@ -78,7 +78,7 @@ test('a write that repeats an old dot after a clock rollback is not acknowledged
   const cluster = new SimCluster(world, 3, { storage: {}, antiEntropyMs: 3_600_000 });
   const start = async (...names: readonly string[]) => {
     await world.settle(Promise.all(names.map((name) => cluster.start(name))));
-    const isReady = (node: Node) => node.metrics().membersAlive === 3;
+    const isReady = (node: Node) => node.membersAlive === 3;
     await world.runUntil(() => cluster.running().every(isReady) && cluster.isRebuilt());
   };
   const put = async (value: string) => {

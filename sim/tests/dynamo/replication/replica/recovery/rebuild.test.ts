@@ -165,13 +165,13 @@ test('the next write replaces values that only the lost disk had seen', async ()
   await scenario.connectOnly('n2', 'n3');
   await scenario.wipe('n2');
   network.healAll();
-  await scenario.world.runUntil(() => scenario.node('n2').metrics().membersAlive === 3);
-  await scenario.world.runUntil(() => scenario.node('n3').metrics().membersAlive === 3);
+  await scenario.world.runUntil(() => scenario.node('n2').membersAlive === 3);
+  await scenario.world.runUntil(() => scenario.node('n3').membersAlive === 3);
   assert.ok(scenario.node('n2').metrics().slotsRebuilding > 0, 'n2 is still being rebuilt');
   network.setLink('n1', 'n3', { delayMsMin: 100 });
   assert.equal(await scenario.put('n3', 'newer'), 'ok');
   await scenario.waitForRebuild();
-  await scenario.world.runUntil(() => scenario.node('n1').metrics().membersAlive === 3);
+  await scenario.world.runUntil(() => scenario.node('n1').membersAlive === 3);
   for (const name of ['n1', 'n2', 'n3']) assert.equal(await scenario.read(name, 3), 'newer');
 });
 
