@@ -42,6 +42,7 @@ export const READY_MS_MAX = 120_000;
  */
 const REPLY_MS_MAX = 60_000;
 const LOG_LINES_SHOWN = 20;
+const CRASH_LINES_SHOWN = 200;
 
 export interface ClusterOptions extends NodeFlags {
   readonly nodes: number;
@@ -249,12 +250,21 @@ export class RunningNode {
     }
     child.once('close', (code, signal) => {
       if (this.#isStopping) return;
-      console.error(`${this.name} exited unexpectedly (${code ?? signal}):\n${this.#lastLines}`);
+      const lines = signal === null ? this.#lastLines : this.#linesOfCrash;
+      console.error(`${this.name} exited unexpectedly (${code ?? signal}):\n${lines}`);
     });
   }
 
   get #lastLines(): string {
     return this.#log.trimEnd().split('\n').slice(-LOG_LINES_SHOWN).join('\n');
+  }
+
+  /** V8 names the cause and the stack of a crash at the beginning of a long report. */
+  get #linesOfCrash(): string {
+    const lines = this.#log.trimEnd().split('\n');
+    const reportStart = lines.findLastIndex((line) => line.startsWith('{"level"')) + 1;
+    const first = Math.max(0, reportStart - LOG_LINES_SHOWN);
+    return lines.slice(first, reportStart + CRASH_LINES_SHOWN).join('\n');
   }
 
   /** Resolves when this node considers `count` members alive, including itself. */
