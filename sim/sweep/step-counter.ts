@@ -17,6 +17,11 @@ const COPYING_METHOD = /^(slice|concat|from|flat|with|toSpliced|toReversed|toStr
 /** These methods move memory, which takes only microseconds in an array below this length. */
 const MOVING_METHOD = /^(shift|unshift|splice)$/;
 const MOVED_LENGTH_MIN = 16_384;
+/**
+ * The calls of this shared function count at the calling line, so that each is judged with the loop
+ * that makes it. The search of a page makes one call for each child that it passes.
+ */
+const COUNTED_AT_CALLER = 'varintBytes';
 /** Copying this many bytes takes about as long as a step. */
 const BYTES_PER_STEP = 64;
 const PLACES_MAX = 100_000;
@@ -89,6 +94,9 @@ function insertCounters(file: string, source: string): string {
   const countBlock = ({ body }: { body: ESTree.Span | null }) => {
     if (body !== null) surround(body, `{stepCounter.add(${addPlace(body)});`, '}');
   };
+  const countExpression = (node: ESTree.Span, place: ESTree.Span = node) => {
+    surround(node, `(stepCounter.add(${addPlace(place)}),`, ')');
+  };
   const countValue = (node: ESTree.Span, method: keyof typeof counter) => {
     surround(node, `stepCounter.${method}(${addPlace(node)},`, ')');
   };
@@ -97,10 +105,12 @@ function insertCounters(file: string, source: string): string {
     ForOfStatement: countBlock,
     WhileStatement: countBlock,
     DoWhileStatement: countBlock,
-    FunctionDeclaration: countBlock,
+    FunctionDeclaration(node) {
+      if (node.id?.name !== COUNTED_AT_CALLER) countBlock(node);
+    },
     FunctionExpression: countBlock,
     ArrowFunctionExpression(node) {
-      if (node.expression) surround(node.body, `(stepCounter.add(${addPlace(node)}),`, ')');
+      if (node.expression) countExpression(node.body, node);
       else countBlock(node);
     },
     SpreadElement: ({ argument }) => countValue(argument, 'scan'),
@@ -110,6 +120,7 @@ function insertCounters(file: string, source: string): string {
     },
     CallExpression(node) {
       const { callee } = node;
+      if (callee.type === 'Identifier' && callee.name === COUNTED_AT_CALLER) countExpression(node);
       if (callee.type !== 'MemberExpression' || callee.property.type !== 'Identifier') return;
       // A call around a part of an optional chain would keep the chain from ending early.
       if (/\?\.|^super/.test(source.slice(callee.start, callee.end))) return;
