@@ -1,11 +1,14 @@
 // The sweep's cases for search indexes.
 
+import { TERM_BYTES_MAX } from '../../../src/parts/search/words.ts';
 import { constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
 
 const INDEX = 'FT.CREATE @index PREFIX 1 @doc SCHEMA text TEXT';
 /** The last command builds the index, which is no cost of a query. */
 const DOCUMENTS = `each HSET @doc# text %#; ${INDEX}; FT.INFO @index`;
 const TAGGED = DOCUMENTS.replace('text %#', 'tag %#').replace('text TEXT', 'tag TAG');
+/** The first tag stays short in the derived cases. A long tag is truncated, as in Redis. */
+const TAGGED_TWICE = TAGGED.replace('tag %#', 'tag t#,%#');
 
 export const SEARCH_CASES: readonly SweepCase[] = [
   ...constant(
@@ -28,10 +31,17 @@ export const SEARCH_CASES: readonly SweepCase[] = [
     `${DOCUMENTS} | FT.SEARCH @index * LIMIT 0 $n => $n`,
     `${TAGGED} | FT.AGGREGATE @index * GROUPBY 0 REDUCE COUNT_DISTINCT 1 tag => $n`,
     `${DOCUMENTS} | FT.AGGREGATE @index * LOAD * WITHCURSOR COUNT $n => $n`,
-    `${TAGGED} | FT.TAGVALS @index tag => %1`,
+    `${TAGGED_TWICE} | FT.TAGVALS @index tag => {t#}`,
     `${DOCUMENTS} | FT.DROPINDEX @index DD => OK`,
     `${DOCUMENTS} | FT.DROP @index => OK`,
     `each HSET @doc# text %# | ${INDEX}; FT.INFO @index => $n`,
+  ),
+  ...upTo(
+    TERM_BYTES_MAX,
+    linear(
+      'bytes',
+      `HSET @doc tag $bytes; ${INDEX} tag TAG; FT.INFO @index | FT.TAGVALS @index tag => $bytes`,
+    ),
   ),
   ...upTo(
     1_000,

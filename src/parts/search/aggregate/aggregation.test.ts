@@ -297,6 +297,15 @@ test('FT.TAGVALS lists the tags of the visible documents', () => {
   throws(() => findTagField(shop.index.definition, 'other'), /No such field/);
 });
 
+test('FT.TAGVALS lists the first 4,096 bytes of a longer tag, as Redis does', () => {
+  const shop = createShop();
+  const start = 'x'.repeat(4_096);
+  shop.put('long', toHash({ kind: `${start}1,${start}2` }));
+  const field = findTagField(shop.index.definition, 'kind');
+  const { tags } = finish(shop.index.listTags(field, { nowMs: 0, memory: { add() {} } }));
+  deepEqual(tags, ['city', 'light', 'road', start]);
+});
+
 test('a time may be written as redis-py writes a float', () => {
   const run = new AggregateRun(createShop(), '* TIMEOUT 500.0 WITHCURSOR MAXIDLE 1500.0');
   const { search, cursor } = run.aggregation.plan.request;
