@@ -449,6 +449,21 @@ test('a node that dies disconnects only the subscribers of the channels that it 
   deepEqual(listClosed(), affected);
 });
 
+test('a node dies when only the node of its subscribers has heard of its channels', async () => {
+  const s = await RedisScenario.begin();
+  const listClosed = await subscribeEach(s, ['SUBSCRIBE orders', 'SUBSCRIBE chat']);
+  const script = "redis.call('INCR', KEYS[1]) redis.call('PUBLISH', ARGV[1], 1)";
+  await s.send('n2', 'INCR', 'counter');
+  await s.world.runFor(2_000);
+  s.world.network.cut('n2', 'n1');
+  equal(await s.send('n2', 'EVAL', script, 1, 'counter', 'orders'), null);
+  await s.world.runFor(20);
+  s.cluster.crash('n2');
+  s.world.network.healAll();
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual(listClosed(), ['SUBSCRIBE orders']);
+});
+
 for (const end of ['dies', 'restarts']) {
   test(`a node ${end} when only a third node has heard of its new channels`, async () => {
     const s = await RedisScenario.begin({ server: { notifyKeyspaceEvents: 'K$' } });
