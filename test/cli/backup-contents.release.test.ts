@@ -208,7 +208,7 @@ test('a backup is restored into another cluster', async (t) => {
           begunAt,
           endedAt,
           keyspaces,
-          files,
+          files: (files as object[]).map((file) => ({ ...file, neededRelease: undefined })),
         };
       };
       await editManifest(manifest(2), asPrevious(undefined));

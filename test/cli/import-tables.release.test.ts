@@ -1,6 +1,6 @@
 // Imports that load tables into clusters of other shapes than that of import-tables.long.test.ts.
 
-import { deepEqual, equal, match } from 'node:assert/strict';
+import { deepEqual, equal } from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -66,7 +66,7 @@ test('a machine with several processes is loaded', async (t) => {
   await assertHasKeys(redis, KEYS);
 });
 
-test('beside a member of the previous release, an import uses commands, and says so', async (t) => {
+test('beside members of the previous release, an import loads tables through any node', async (t) => {
   const program = await installRelease(PREVIOUS_RELEASE, t);
   const cluster = await startCluster({ nodes: 3, program, owner: t });
   const [upgraded, earlier] = cluster.nodes as [RunningNode, RunningNode];
@@ -75,9 +75,12 @@ test('beside a member of the previous release, an import uses commands, and says
   await cluster.restart(0);
   await upgraded.sees(3);
   const redis = await cluster.connect(0);
-  t.after(() => redis.close());
+  const earlierRedis = await cluster.connect(1);
+  t.after(() => Promise.all([redis.close(), earlierRedis.close()]));
   for (const { url } of [upgraded, earlier]) {
-    match(await runImport(cluster.directory, '--url', url), /^Writing key by key.*release/);
+    const notes = await runImport(cluster.directory, '--url', url);
+    deepEqual([notes, await countKeyWrites([redis, earlierRedis])], ['', 0]);
+    await assertHasKeys(earlierRedis, KEYS);
     await assertHasKeys(redis, KEYS);
     equal(await redis.send('FLUSHALL'), 'OK');
   }
