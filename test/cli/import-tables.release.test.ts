@@ -66,7 +66,7 @@ test('a machine with several processes is loaded', async (t) => {
   await assertHasKeys(redis, KEYS);
 });
 
-test('beside members of the previous release, an import loads tables through any node', async (t) => {
+test('beside members of the previous release, an import loads tables', async (t) => {
   const program = await installRelease(PREVIOUS_RELEASE, t);
   const cluster = await startCluster({ nodes: 3, program, owner: t });
   const [upgraded, earlier] = cluster.nodes as [RunningNode, RunningNode];
