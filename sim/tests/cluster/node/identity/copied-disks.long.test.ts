@@ -57,6 +57,19 @@ test('copies with a new list do not replace an original that is down', async () 
   await s.expectCluster('a b c');
 });
 
+test('a copy whose list keeps one of the hosts does not replace its stopped original', async () => {
+  const s = await AddressScenario.begin();
+  s.crash('a');
+  s.copy('a', 'x');
+  await s.world.runFor(5_000);
+  await s.start('x', 'x y c');
+  await s.world.runFor(25_000);
+  equal(s.node('x').served().writes, 'none');
+  match(s.warningsOf('x'), /n1 serves no clients.*its member list has n2 at y:9000, but/);
+  await s.start('a', 'a b c');
+  await s.expectCluster('a b c');
+});
+
 const CONFIGURATIONS_OF_OTHER_SYSTEMS = {
   'a list of other hosts': { listed: [memberOn('n1', 'x'), memberOn('n2', 'y')], seeds: [] },
   'a list of other names': { listed: [memberOn('t1', 'x'), memberOn('t2', 'y')], seeds: [] },
