@@ -1,7 +1,6 @@
 // The rules by which one primary of a replica group, the _leaseholder_, answers reads alone. The
 // two other primaries, the _grantors_, promise for a short time that no client learns of a write
-// which the leaseholder lacks. replication/leases/ keeps that state, and sim/models/ checks these
-// rules.
+// which the leaseholder lacks. replication/leases/ keeps the state; sim/models/ checks the rules.
 //
 //   a put of a grantor    n2 ──► leaseholder ──► n2 ──► n3   It is tentative until it returns.
 //   an entry of the log   It commits only when the leaseholder has logged it and marked its keys.
