@@ -17,8 +17,6 @@ const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^import .*\bmock\b.* 'node:test'|refuseLargeAllocations/m;
 /** These files mostly wait for other processes, so a shared process would gain nothing. */
 const STARTS_PROCESSES = /\/(expect-killed|mutant-hunt)\.ts';$/m;
-/** A long file takes about this many times as long as a quick file. */
-const LONG_FILE_WEIGHT = 8;
 /** Tests that use only simulated time or no time at all. */
 const SIMULATED = new RegExp(
   '^(sim|test/tidy|src/(base(?!/host)|cluster|dynamo(?!/merge)|log/(leader|raft)|' +
@@ -100,23 +98,23 @@ export function groupIntoJobs(files) {
   };
   return [
     ...singleJobsOf('release'),
-    ...splitEvenly(shared, availableParallelism()),
+    ...dealInTurn(shared, availableParallelism()),
     ...singleJobsOf('long'),
     ...singleJobsOf('quick'),
   ];
 }
 
-/** Splits files into at most `count` groups of neighbours, with about the same amount of work. */
-function splitEvenly(files, count) {
-  const weightOf = (file) => (suiteOf(file) === 'long' ? LONG_FILE_WEIGHT : 1);
-  const total = files.reduce((sum, file) => sum + weightOf(file), 0);
+/**
+ * Deals files to at most `count` groups in turn, the long files first. Neighbours often take a
+ * similar time, so the groups get about the same amount of work.
+ */
+function dealInTurn(files, count) {
   const groups = Array.from({ length: count }, () => []);
-  let weight = 0;
-  for (const file of files) {
-    groups[Math.floor((weight * count) / total)].push(file);
-    weight += weightOf(file);
-  }
-  return groups.filter((group) => group.length > 0);
+  const ordered = ['long', 'quick'].flatMap((suite) => {
+    return files.filter((file) => suiteOf(file) === suite);
+  });
+  for (const [index, file] of ordered.entries()) groups[index % count].push(file);
+  return groups.filter((group) => group.length > 0).map((group) => group.sort());
 }
 
 /** Groups the files of one shape into jobs. Release files start their own clusters. */
