@@ -63,6 +63,9 @@ export class FairSchedule {
     this.group = group;
     this.#model = model;
     this.#down = down;
+    if (down === undefined) return;
+    // The crash fails the requests that the member has received, as their timeouts would.
+    this.#play({ kind: 'crash', member: down, stimulus: { kind: 'crash' } });
   }
 
   /** Returns whether a new entry was acknowledged. */

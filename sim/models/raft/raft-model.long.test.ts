@@ -1,7 +1,7 @@
 // Runs the model checker on the Raft core, and checks that each of its oracles can fail.
 // The model leaves out the separate check, flushes, full disks and members that are declared lost.
 
-import { fail, ok } from 'node:assert/strict';
+import { equal, fail, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { longTest, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import { formatCounterexample } from '../model-search.ts';
@@ -29,6 +29,10 @@ test('random schedules keep the log safe and live', (t) => {
   }
   t.diagnostic(`${states} states, ${terms} terms with a commit, ${losses} lost disks`);
   ok(terms > 2 * seeds.length && losses > seeds.length / 2, 'the schedules reach too little');
+});
+
+test('a group goes on when the only receiver of an offer fails before it has replied', () => {
+  equal(searchRandomly(842).counterexample, undefined);
 });
 
 test('random schedules with read leases leave no holder behind', () => {
