@@ -33,7 +33,7 @@ export const MAX_AHEAD_MS = 60_000;
 const LAG_MS_MAX = 3_000;
 
 const EVENTS_PER_MS = 2048;
-const MILLIS_MAX = 2 ** 42 - 1;
+export const MILLIS_MAX = 2 ** 42 - 1;
 
 /** Returns the wall clock for tick() and observe(), which corrects a clock that is far behind. */
 export function limitLag(ownMs: number, clusterMs: number): number {

@@ -194,12 +194,22 @@ test('a list merges as a whole, and survives the direct writes that have not see
   const value = encodeValue({ id: NO_PAGES, head });
   const before = setFields(EMPTY_OBJECT, EAST, { a: '1' });
   const list = write(before, LOG, { value, isCollection: true });
-  const expiresAt = NOW_MS + 1_000;
+  const expiresAt = NOW_MS + writeCount + 1_000;
   const expiring = write(list, LOG, { value, isCollection: true, effect: 'expire', expiresAt });
   const others = [write(before, WEST, DELETE), setFields(before, EAST, { b: '2' })];
   const [sibling] = others.reduce(mergeStored, expiring).siblings;
   deepEqual([sibling!.value, sibling!.isCollection, sibling!.expiresAt], [value, true, expiresAt]);
   ok(needsLog(sibling!));
+});
+
+test('an expiry after the last hybrid time survives a merge and a further write', () => {
+  const before = setFields(EMPTY_OBJECT, EAST, { a: '1' });
+  const { value } = before.siblings[0]!;
+  const expiresAt = Number.MAX_SAFE_INTEGER;
+  const expiring = write(before, EAST, { value, isCollection: true, effect: 'expire', expiresAt });
+  const merged = mergeStored(expiring, setFields(before, WEST, { b: '2' }));
+  equal(merged.siblings[0]!.expiresAt, expiresAt);
+  deepEqual(read(setFields(merged, WEST, { c: '3' })), { a: '1', b: '2', c: '3' });
 });
 
 function sampleObjects(): StoredObject[] {

@@ -8,7 +8,7 @@
 // time. The next write removes them, as does any write that finds its key expired.
 
 import type { EntryTable, Version } from '../causality/entry-table.ts';
-import { fromMillis, type HybridTime } from '../causality/hybrid-clock.ts';
+import { fromMillis, type HybridTime, MILLIS_MAX } from '../causality/hybrid-clock.ts';
 import { compareExpiries, contentOf, isLogged, versionsOfContent } from './shown-value.ts';
 
 /** Whether withPassedExpiries() may change a table with these versions. */
@@ -35,9 +35,12 @@ export function withPassedExpiries(table: EntryTable): EntryTable {
   });
 }
 
-/** A write precedes the end of its own value, even if its hybrid time is ahead of the clock. */
+/**
+ * A write precedes the end of its own value, even if its hybrid time is ahead of the clock. A
+ * client may set an expiry that is later than the last hybrid time.
+ */
 function endOf({ expiresAt, time }: Version): HybridTime {
-  return Math.max(fromMillis(expiresAt), time + 1);
+  return Math.max(fromMillis(Math.min(expiresAt, MILLIS_MAX)), time + 1);
 }
 
 /** A write that has kept the same expiry has found it in the future, and so proves nothing. */
