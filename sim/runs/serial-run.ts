@@ -116,7 +116,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
   const workloads: Workload[] = isReadingReplicas
     ? [new ReplicaReadWorkload(cluster, findHolder), ...(leases ? [leases] : [])]
     : [...serial, sequence];
-  if (isSpread && !isReadingReplicas)
+  if (isSpread && !hasLeases)
     workloads.push(new LedgerWorkload(cluster, random.pick(keyspaces).number, isSpread));
   const findings: string[] = [];
   try {
