@@ -8,7 +8,7 @@ import { EMPTY_OBJECT, mergeObjects, writeSibling } from '../causality/siblings.
 import type { StoredObject } from '../causality/stored-object.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import type { Change, PutExpiry, WriteRequest } from '../protocol/request.ts';
-import { checkObjectGrowth, decide, needsRead, type ObjectSize } from './change.ts';
+import { checkObjectGrowth, decide, defaultExpiry, needsRead, type ObjectSize } from './change.ts';
 
 const NOW = 1_000;
 const usual: Change = { kind: 'put', value: Buffer.from('new'), expiresAt: 'default' };
@@ -119,6 +119,8 @@ test('a write without an expiry gets the default of the keyspace', () => {
   assert.equal(putting('keep'), 0);
   assert.equal(putting('keep', states.tombstone), NOW + 3_600_000);
   assert.equal(expiryOf(decide(DEFAULT_KEYSPACE, EMPTY_OBJECT, request(usual), NOW)), 0);
+  const endless = { ...DEFAULT_KEYSPACE, ttlMs: Number.MAX_SAFE_INTEGER };
+  assert.equal(defaultExpiry(endless, NOW), Number.MAX_SAFE_INTEGER);
 });
 
 test('a read-modify-write computes the new value and keeps the expiry', () => {

@@ -231,7 +231,7 @@ export function resolveEdit(
 }
 
 export function defaultExpiry({ ttlMs }: Keyspace, nowMs: number): number {
-  return ttlMs === 0 ? 0 : nowMs + ttlMs;
+  return ttlMs === 0 ? 0 : Math.min(nowMs + ttlMs, Number.MAX_SAFE_INTEGER);
 }
 
 /**

@@ -103,7 +103,8 @@ function isAnswered({ fate }: Write): boolean {
 
 function formatWrite({ dot, fate, writtenMs, expiresAt, nodes }: Write, isMerged: boolean): string {
   const written = new Date(writtenMs).toISOString();
-  const expiry = expiresAt === 0 ? '' : `, expires ${new Date(expiresAt).toISOString()}`;
+  // An expiry may be later than the last date that JavaScript can represent.
+  const expiry = expiresAt === 0 ? '' : `, expires ${new Date(expiresAt).toJSON() ?? expiresAt}`;
   const outcome = isMerged && fate === 'answered' ? MERGED : FATES[fate];
   return `${dot}: ${outcome} (written ${written}${expiry}; on ${nodes.join(', ')})`;
 }

@@ -21,6 +21,7 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import type { Meters } from '../../admission/request-meter.ts';
 import { KeyLoads } from '../../local-data/key-loads.ts';
+import { defaultExpiry } from '../../objects/change.ts';
 import {
   createFastPathCounters,
   type FastPathCounters,
@@ -143,8 +144,8 @@ export class FastPath implements FastPathRequests {
     const rules = this.sets.rulesOf(keyspace);
     const declineReason = this.#declineReason(rules, 'write', replies);
     if (declineReason !== undefined) return this.#decline(declineReason);
-    const { ttlMs } = rules.keyspace;
-    if (ttlMs !== 0 && value.expiresAt === 0) value.expiresAt = this.#context.view.wallMs() + ttlMs;
+    if (rules.keyspace.ttlMs !== 0 && value.expiresAt === 0)
+      value.expiresAt = defaultExpiry(rules.keyspace, this.#context.view.wallMs());
     const key = this.#locate(keyspace, span);
     if (rules.keyspace.isLinearizable) {
       const change = { kind: 'put', value: value.view(), expiresAt: value.expiresAt } as const;

@@ -1,6 +1,6 @@
 // KV.EXPLAIN says whether the queried node reads a key alone.
 
-import { equal } from 'node:assert/strict';
+import { equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { LeaseScenario } from '../../../../scenarios/test-lease-scenario.ts';
 
@@ -20,4 +20,11 @@ test('explain shows who holds the lease, and whether a read is local', async () 
     equal(await explainReads(s, 'n1', key), 'local; n1 holds the lease', key);
   equal(await explainReads(s, 'n1', 'expiring'), 'by quorum; n1 holds the lease');
   equal(await explainReads(s, 'n2', 'k'), 'by quorum; n1 holds the lease');
+});
+
+test('explain shows an expiry that is too late for a date as a number', async () => {
+  const s = await LeaseScenario.start();
+  await s.run('n1', 'SET k 1');
+  await s.run('n1', 'PEXPIREAT k 9223372036854775807');
+  match(String(await s.run('n1', 'KV.EXPLAIN k')), /expires 9007199254740991;/);
 });
