@@ -67,8 +67,8 @@ export async function checkFeaturesWork(cluster: RunningCluster): Promise<void> 
   await until('reads are local', async () => (await countLocalReads(writer)) > 0);
 }
 
-/** Needs an upgraded cluster, and the program of a release without JSON. */
-export async function checkRestoreOfDocuments(
+/** Needs the cluster after checkFeaturesWork(), and the program of the previous release. */
+export async function checkRestoreIntoPreviousRelease(
   cluster: RunningCluster,
   { owner, program }: { readonly owner: TestContext; readonly program: string },
 ): Promise<void> {
@@ -79,11 +79,15 @@ export async function checkRestoreOfDocuments(
   const old = (await startCluster({ nodes: 1, owner, program })).nodes[0] as RunningNode;
   const args = ['restore', location, '--url', old.url];
   match((await runKvorum(args, { program })).stderr, /NEWER_FORMAT/);
-  match((await runKvorum(args)).stderr, /needs release 0\.6\.0 for keys.*NOT_UPGRADED/s);
+  match((await runKvorum(args)).stderr, /needs release 0\.7\.0 for keys.*NOT_UPGRADED/s);
   equal(await run(old, ['DBSIZE']), 0);
-  const { code, stderr } = await runKvorum([...args, '--match', 'plain']);
-  equal(code, 0, stderr);
+  for (const pattern of ['plain', 'gated:1']) {
+    const { code, stderr } = await runKvorum([...args, '--match', pattern]);
+    equal(code, 0, stderr);
+  }
   equal(await run(old, ['GET', 'plain']), 'value');
+  equal(await run(old, ['JSON.GET', 'gated:1']), DOCUMENT);
+  deepEqual(await run(old, ['FT._LIST']), ['gated']);
 }
 
 function createMergedKeyspace({ nodes }: RunningCluster) {

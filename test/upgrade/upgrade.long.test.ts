@@ -22,7 +22,7 @@ import { until } from '../support/until.ts';
 import {
   checkFeaturesAreRefused,
   checkFeaturesWork,
-  checkRestoreOfDocuments,
+  checkRestoreIntoPreviousRelease,
   checkSharedFeatures,
   GATED_KEYSPACES,
 } from './gated-features.ts';
@@ -37,8 +37,7 @@ import {
 import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
-const RELEASE_WITHOUT_CONDITIONS = '2855d45d';
-const RELEASE_WITHOUT_DOCUMENTS = 'd85715b5';
+const UNSUPPORTED_RELEASES = { '0.5.0': 'd85715b5', ...(isThorough && { '0.2.0': '2855d45d' }) };
 const ALL = [0, 1, 2];
 const POLICY = 'volatile-ttl';
 
@@ -152,16 +151,15 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
       await ledByNew.check();
     }
   });
-  if (isThorough) {
-    await t.test('a restore refuses a cluster of 0.2.0', async (t) => {
-      const program = await installRelease(RELEASE_WITHOUT_CONDITIONS, t);
+  for (const [name, commit] of Object.entries(UNSUPPORTED_RELEASES)) {
+    await t.test(`a restore refuses a cluster of ${name}`, async (t) => {
+      const program = await installRelease(commit, t);
       const args = restoreArgs(await startCluster({ nodes: 1, owner: t, program, configuration }));
       match((await runKvorum(args)).stderr, /a release before 0\.6\.0.*NOT_UPGRADED/s);
     });
   }
-  await t.test('neither program restores a document into a cluster of 0.5.0', async (t) => {
-    const program = await installRelease(RELEASE_WITHOUT_DOCUMENTS, t);
-    await checkRestoreOfDocuments(cluster, { program, owner: t });
+  await t.test('a cluster of the previous release gets only the keys that it can read', (t) => {
+    return checkRestoreIntoPreviousRelease(cluster, { program, owner: t });
   });
   await t.test('a node of the previous release can neither join nor return', async () => {
     await rejects(cluster.join());

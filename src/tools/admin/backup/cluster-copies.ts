@@ -191,13 +191,8 @@ export class ClusterCopies {
 
   /** Returns the sources by their keyspaces, or undefined if the cluster keeps no records yet. */
   async unfinishedRestores(): Promise<Map<string, string> | undefined> {
-    try {
-      const { sources } = await this.#json<UnfinishedRestoresResponse>('GET', RESTORES);
-      return sources && new Map(Object.entries(sources));
-    } catch (error) {
-      if (isUnknownRoute(error)) return undefined;
-      throw error;
-    }
+    const { sources } = await this.#json<UnfinishedRestoresResponse>('GET', RESTORES);
+    return sources && new Map(Object.entries(sources));
   }
 
   /** Rejects like UnfinishedRestores.survey(). */
@@ -305,7 +300,7 @@ export class ClusterCopies {
 }
 
 /** Whether the node runs an earlier release, which lacks the route of the request. */
-export function isUnknownRoute(error: unknown): boolean {
+function isUnknownRoute(error: unknown): boolean {
   return hasCode(error, 'BAD_OPTION') && error.message.includes('runs a release that');
 }
 

@@ -5,7 +5,7 @@ import { hasCode } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import type { BatchResult } from '../../../cluster/keyspace/bulk-load/load-batch.ts';
 import type { BegunLoad, LoadResponse } from '../../../server/api/loads.ts';
-import { type ClusterCopies, isTransient, isUnknownRoute } from '../backup/cluster-copies.ts';
+import { type ClusterCopies, isTransient } from '../backup/cluster-copies.ts';
 import { keyspacePath, queryOf } from '../http-request.ts';
 import { retry } from '../retry.ts';
 import { BRIEF_RETRY_MS, LoadLease, pathOfLoad } from './load-lease.ts';
@@ -53,7 +53,6 @@ export class TableLoad {
       const { leaseTime, load, refusal = '' } = await cluster.requestJson<LoadResponse>(request);
       return load === undefined ? { refusal, leaseTime } : new TableLoad(cluster, keyspace, load);
     } catch (error) {
-      if (isUnknownRoute(error)) return { refusal: 'the node runs an earlier release' };
       if (hasCode(error, 'NOT_PERMITTED')) {
         return { refusal: 'the user may not RESTORE all keys of the keyspace' };
       }

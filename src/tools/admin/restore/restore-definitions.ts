@@ -40,9 +40,7 @@ export async function restoreDefinitions(
   const outcomes = await cluster
     .restoreDefinitions(wanted, choosePolicy(request), toEnd)
     .catch((error) => refuseAll(wanted, messageOf(error)));
-  // A node of an earlier release ignores the indexes.
-  const { indexes } = refuseAll(wanted, 'the node must be upgraded first');
-  return { keyspaces, ...(indexes && { indexes }), ...outcomes };
+  return { keyspaces, ...outcomes };
 }
 
 /** A restore of some keys replaces no index, because that index may also serve other keys. */
