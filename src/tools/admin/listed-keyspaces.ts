@@ -11,12 +11,8 @@ export interface ListedKeyspace {
 
 /** Lists the keyspaces of the cluster, ordered by number. */
 export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeyspace[]> {
-  const cluster = new Cluster(options);
-  try {
-    return await requestKeyspaces(cluster);
-  } finally {
-    await cluster.close();
-  }
+  await using cluster = new Cluster(options);
+  return await requestKeyspaces(cluster);
 }
 
 export async function requestKeyspaces(cluster: Pick<Cluster, 'send'>): Promise<ListedKeyspace[]> {

@@ -115,6 +115,10 @@ export class Cluster {
     return this.#pool.close();
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   async #attempt(request: ClusterRequest, attempt: number): Promise<RespValue | Failure> {
     const { key } = request;
     let address = this.#addressFor(request, attempt);

@@ -5,7 +5,7 @@ import { lchown, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { badOption } from '../../base/errors.ts';
 import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
-import type { Disk, DiskLock } from '../../base/host/host.ts';
+import type { Disk } from '../../base/host/host.ts';
 import { silentLog } from '../../base/host/node-log.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { isFirstProcess, machineOf, processNumberOf } from '../../base/process-names.ts';
@@ -32,14 +32,13 @@ export async function cloneMachines(
     const machine = machines.find((each) => each.name === machineOf(name));
     return machine && shiftPorts(machine, processNumberOf(name));
   };
-  const locks: DiskLock[] = [];
-  const opened: { directory: string; disk: Disk }[] = [];
-  try {
+  await using cleanUp = new AsyncDisposableStack();
     const plans: (ClonePlan & { directory: string; disk: Disk })[] = [];
     for (const directory of await listProcessDirectories(directories)) {
       const disk = await openNodeDisk(directory);
-      locks.push(await disk.lock());
-      opened.push({ directory, disk });
+      const lock = await disk.lock();
+cleanUp.defer(() => restoreOwner(directory, disk));
+cleanUp.defer(() => lock.release());
       const plan = await planClone({ disk, log: silentLog }, { machines, isForced, locateProcess });
       if (plan !== undefined) plans.push({ ...plan, directory, disk });
     }
@@ -52,10 +51,6 @@ export async function cloneMachines(
     return firstProcesses.map(({ directory, leftOut, name, uuid }) => {
       return { directory, name, uuid, leftOut };
     });
-  } finally {
-    for (const lock of locks) await lock.release();
-    for (const { directory, disk } of opened) await restoreOwner(directory, disk);
-  }
 }
 
 /**

@@ -81,11 +81,7 @@ function findSignature(name: string): RegExp | undefined {
 }
 
 async function readStart(path: string): Promise<string> {
-  const file = await open(path, 'r');
-  try {
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(SIGNATURE_BYTES));
-    return buffer.toString('latin1', 0, bytesRead);
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, 'r');
+  const { buffer, bytesRead } = await file.read(Buffer.alloc(SIGNATURE_BYTES));
+  return buffer.toString('latin1', 0, bytesRead);
 }

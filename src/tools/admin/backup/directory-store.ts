@@ -89,14 +89,11 @@ export class DirectoryStore implements BackupStore {
   }
 
   async #withFile<T>(name: string, read: (file: FileHandle) => Promise<T>): Promise<T> {
-    let file: FileHandle | undefined;
     try {
-      file = await open(join(this.location, name), 'r');
+      await using file = await open(join(this.location, name), 'r');
       return await read(file);
     } catch (error) {
       throw corruptionError(name, errnoOf(error) === 'ENOENT' ? 'it is missing' : messageOf(error));
-    } finally {
-      await file?.close();
     }
   }
 }

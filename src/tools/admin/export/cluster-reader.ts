@@ -45,15 +45,11 @@ export async function readKeyspace(
   const count = Math.min(WORKERS_MAX, 1 + Math.floor(keys / KEYS_PER_WORKER));
   const width = Math.ceil(SLOT_COUNT / count);
   const workers = Array.from({ length: count }, async (_, index) => {
-    const cluster = new Cluster(options);
-    try {
+    await using cluster = new Cluster(options);
       await cluster.open();
       const slots = [index * width, Math.min((index + 1) * width, SLOT_COUNT) - 1] as const;
       const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
       await readSlots({ cluster, keyspace: name, budget, notes, onEntries }, slots);
-    } finally {
-      await cluster.close();
-    }
   });
   await Promise.all(workers);
   return notes;

@@ -80,8 +80,8 @@ export class ExportRun {
     const timeoutMs = Math.min(redis.timeoutMs, LISTING_MS_MAX);
     const warn = (text: string) => this.#notes.add(`warning: ${text}`);
     const listings = keyspaces.map(async (keyspace) => {
-      const cluster = new Cluster({ ...redis, keyspace, timeoutMs });
-      const indexes = await readExportedIndexes(cluster, warn).finally(() => cluster.close());
+      await using cluster = new Cluster({ ...redis, keyspace, timeoutMs });
+      const indexes = await readExportedIndexes(cluster, warn);
       return (indexes ?? []).map((index) => JSON.stringify({ keyspace, ...toJsonIndex(index) }));
     });
     const lines = (await Promise.all(listings)).flat();
@@ -93,15 +93,13 @@ export class ExportRun {
   async #noteHiddenKeyspaces(listed: readonly string[]): Promise<void> {
     const { keyspace, redis } = this.#request;
     if (keyspace !== undefined) return;
-    const cluster = new Cluster({ ...redis, keyspace: '0' });
+    await using cluster = new Cluster({ ...redis, keyspace: '0' });
     let why = 'its user may not read everything';
     try {
       if (await mayReadAllKeys(cluster, undefined)) return;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       why = `the rights of its user are unknown (${error.message})`;
-    } finally {
-      await cluster.close();
     }
     const effect = `this export may lack keyspaces other than ${listed.join(', ')}`;
     this.#notes.add(`warning: ${effect}, because ${why}`);

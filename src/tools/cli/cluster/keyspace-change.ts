@@ -256,10 +256,6 @@ async function drop(nameOrNumber: string, flags: ChangeFlags): Promise<void> {
 /** Asks the user to confirm a drop by typing the name. Returns undefined without a terminal. */
 async function askForName(what: string): Promise<string | undefined> {
   if (!process.stdin.isTTY) return undefined;
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    return (await terminal.question(`Type its name to drop ${what}: `)).trim();
-  } finally {
-    terminal.close();
-  }
+  using terminal = createInterface({ input: process.stdin, output: process.stderr });
+  return (await terminal.question(`Type its name to drop ${what}: `)).trim();
 }

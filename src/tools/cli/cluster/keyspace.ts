@@ -228,21 +228,17 @@ const VALUES_MAX = 60;
  * on real data. Rejects with the client's errors.
  */
 async function readStoredValues(flags: KeyFlags): Promise<Buffer[]> {
-  const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
-  const nodes = addresses.map((address) => `${tls ? 'rediss' : 'redis'}://${address}`);
-  const client = await connect({ nodes, keyspace, timeoutMs, tls, ...login });
+  const { nodes, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
+  const urls = nodes.map((address) => `${tls ? 'rediss' : 'redis'}://${address}`);
+  await using client = await connect({ nodes: urls, keyspace, timeoutMs, tls, ...login });
   const values: Buffer[] = [];
-  try {
-    for await (const key of client.keys()) {
-      const read = await client.get(key).catch((error): undefined => {
-        // A merge function never sees a collection.
-        if (!isWrongType(error)) throw error;
-      });
-      values.push(...(read?.values ?? []));
-      if (values.length >= VALUES_MAX) break;
-    }
-  } finally {
-    await client.close();
+  for await (const key of client.keys()) {
+    const read = await client.get(key).catch((error): undefined => {
+      // A merge function never sees a collection.
+      if (!isWrongType(error)) throw error;
+    });
+    values.push(...(read?.values ?? []));
+    if (values.length >= VALUES_MAX) break;
   }
   return values;
 }

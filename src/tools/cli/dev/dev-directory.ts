@@ -8,7 +8,6 @@ import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { type FileLock, tryLockTemporaryFile } from '../../../base/host/disk/file-lock.ts';
 import { LOCK_NAME_PREFIX, openNodeDisk } from '../../../base/host/disk/node-disk.ts';
 import { diskError } from '../../../base/host/disk/node-disk-file.ts';
-import type { DiskLock } from '../../../base/host/host.ts';
 import { decodeTopology } from '../../../cluster/topology/topology-codec.ts';
 import { readIdentity } from '../../../parts/storage/open-engine.ts';
 import { DEV_CLUSTER_NAME, nodeIdOf } from '../../config/member-list.ts';
@@ -76,20 +75,18 @@ async function lockDevDirectory(data: string): Promise<FileLock> {
 
 /** Runs `action` while no process of these nodes can run. */
 async function withNodeLocks(directories: readonly string[], action: () => Promise<void>) {
-  const locks: DiskLock[] = [];
+  await using locks = new AsyncDisposableStack();
   try {
     for (const directory of directories) {
       for (const number of [1, ...(await listStoredProcesses(directory))]) {
         const disk = await openNodeDisk(processDirectory(directory, number));
-        locks.push(await disk.lock());
+        locks.adopt(await disk.lock(), (lock) => lock.release());
       }
     }
     await action();
   } catch (error) {
     if (!hasCode(error, 'DIRECTORY_LOCKED')) throw error;
     throw new KvorumError('DIRECTORY_LOCKED', error.message, LOCKED_FIX);
-  } finally {
-    for (const lock of locks) await lock.release();
   }
 }
 

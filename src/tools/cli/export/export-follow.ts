@@ -138,8 +138,8 @@ async function follow(file: string | undefined, flags: FollowFlags): Promise<voi
 
 async function createClient(flags: FollowFlags): Promise<Cluster | ProxiedCluster> {
   const toOptions = async (url: URL) => {
-    const { addresses: nodes, keyspace = '0', ...access } = await describeDestination(url, flags);
-    return { ...access, nodes, keyspace };
+    const { keyspace = '0', ...access } = await describeDestination(url, flags);
+    return { ...access, keyspace };
   };
   try {
     return new Cluster(await toOptions(await resolveRedisUrl(flags)));

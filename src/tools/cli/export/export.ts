@@ -94,8 +94,7 @@ async function exportTo(
   flags: ExportFlags,
   progress: Progress,
 ): Promise<ExportReport> {
-  const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
-  const redis = { nodes: addresses, login, timeoutMs, tls };
+  const { keyspace, ...redis } = await resolveDestination(flags);
   // The path of the URL may name the keyspace.
   const http = { ...flags, url: new URL('/', await resolveRedisUrl(flags)).href };
   const wantsSnapshot = flags.snapshot !== false;

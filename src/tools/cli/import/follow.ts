@@ -32,7 +32,8 @@ export async function runFollow(source: LiveSource, flags: FollowFlags): Promise
   if (expiryMarginMs < EXPIRY_MARGIN_MS.min || expiryMarginMs > EXPIRY_MARGIN_MS.max) {
     throw badOption('--expiry-margin is out of range', 'Give a duration from 1s to 24h.');
   }
-  const { target, home } = await resolveTarget(source, flags);
+  const { options, home } = await resolveTarget(source, flags);
+  await using target = new ImportTarget(options);
   governMainHeap();
   const printer = new StatusPrinter(flags);
   const stopping = new AbortController();
@@ -59,30 +60,26 @@ export async function runFollow(source: LiveSource, flags: FollowFlags): Promise
   } finally {
     printer.clear();
     ignoreSignals();
-    await target.close();
   }
 }
 
 export async function runCutover(source: LiveSource, flags: KeyFlags): Promise<void> {
-  const { target, home } = await resolveTarget(source, flags);
+  const { options, home } = await resolveTarget(source, flags);
+  await using target = new ImportTarget(options);
   const sourceName = nameOfSource(source);
-  try {
-    await requestCutover(target, { home, sourceName, timeoutMs: source.timeoutMs });
-  } finally {
-    await target.close();
-  }
+  await requestCutover(target, { home, sourceName, timeoutMs: source.timeoutMs });
   printOutput(flags, { phase: 'done' }, () => {
     return `All writes of ${sourceName} are applied. Switch the clients to the cluster.`;
   });
 }
 
 async function resolveTarget({ url }: LiveSource, flags: KeyFlags) {
-  const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
+  const { keyspace, ...options } = await resolveDestination(flags);
   if (keyspace !== undefined && url.database === undefined) {
     const fix = 'End the source with the number of its database: redis://HOST:PORT/0';
     throw badOption(`keyspace ${keyspace} can follow only one database`, fix);
   }
-  return { target: new ImportTarget({ ...options, nodes }), home: keyspace ?? url.database ?? '0' };
+  return { options, home: keyspace ?? url.database ?? '0' };
 }
 
 /** Prints each new phase at once, and the progress within a phase at intervals. */

@@ -22,8 +22,8 @@ export async function runFeedImport(from: string, flags: FeedImportFlags): Promi
       'To import a file, omit --follow.';
     throw badOption('the source is not a running server', fix);
   }
-  const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
-  const server = new ImportTarget({ ...options, nodes });
+  const { keyspace, ...options } = await resolveDestination(flags);
+  await using server = new ImportTarget(options);
   let leftOut = 0;
   const onLeftOut = (reason: string, key: Buffer) => {
     const what = `the target cannot store all of ${printable(key)}: ${reason}`;
@@ -31,20 +31,16 @@ export async function runFeedImport(from: string, flags: FeedImportFlags): Promi
     printNote(`warning: ${what}`);
     leftOut += 1;
   };
-  try {
-    const isMirror = flags.mirror === true;
-    await importFeed(process.stdin, {
-      server,
-      keyspace,
-      cursorFile: flags.cursor,
-      isMirror,
-      allowsLoss: flags.skipUnsupported === true,
-      onLeftOut,
-      onNote: (text) => printNote(`warning: ${text}`),
-    });
-  } finally {
-    await server.close();
-  }
+
+  await importFeed(process.stdin, {
+    server,
+    keyspace,
+    cursorFile: flags.cursor,
+    isMirror: flags.mirror === true,
+    allowsLoss: flags.skipUnsupported === true,
+    onLeftOut,
+    onNote: (text) => printNote(`warning: ${text}`),
+  });
   printOutput(flags, { caughtUp: true, leftOut }, () => 'The target has caught up.');
   if (leftOut > 0) process.exitCode = EXIT.partial;
 }

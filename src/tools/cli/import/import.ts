@@ -145,10 +145,10 @@ async function runImport(from: string, flags: ImportFlags): Promise<void> {
 }
 
 async function importOnce(from: string, server: LiveSource | undefined, flags: ImportFlags) {
-  const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
+  const { keyspace, ...options } = await resolveDestination(flags);
   const progress = new Progress('read');
   const content = new SourceContent((done) => progress.show(done));
-  const target = new ImportTarget({ ...options, nodes });
+  const target = new ImportTarget(options);
   const openCluster = () => ClusterCopies.open(flags);
   const loads = new KeyspaceLoads(target, { openCluster, onNote: printNote });
   if (!flags.check && !flags.dryRun) loads.beginEarly(keyspace ?? server?.url.database ?? '0');

@@ -62,9 +62,9 @@ export async function resolveDestination(flags: KeyFlags) {
 /** Like resolveDestination(), for a URL that need not accept the Redis protocol. */
 export async function describeDestination(url: URL, flags: KeyFlags) {
   const found = parseDestination([url.href], flags.keyspace);
-  const { addresses, keyspace, login = loginFrom(process.env) } = found;
+  const { addresses: nodes, keyspace, login = loginFrom(process.env) } = found;
   const tls = await tlsFor(url);
-  return { addresses, keyspace, login, tls, timeoutMs: parseTimeoutMs(flags.timeout) };
+  return { nodes, keyspace, login, tls, timeoutMs: parseTimeoutMs(flags.timeout) };
 }
 
 /**
@@ -74,8 +74,8 @@ export async function describeDestination(url: URL, flags: KeyFlags) {
 export async function sendCommand(flags: KeyFlags, words: readonly Word[]): Promise<RespValue> {
   // KV.GET, KV.PUT and KV.DEL reply with maps, which need RESP3.
   const protocol: 2 | 3 = String(words[0]).startsWith('KV.') ? 3 : 2;
-  const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
-  let [address] = addresses as [Address];
+  const { nodes, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
+  let [address] = nodes as [Address];
   for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
     const options = { timeoutMs, protocol, login, tls, mayBeHttp: true };
     const connection = await RespConnection.open(address, options);

@@ -19,13 +19,9 @@ export async function withOutputFiles<Result>(
   paths: readonly (string | undefined)[],
   write: () => Promise<Result>,
 ): Promise<Result> {
-  const locks: (FileLock | undefined)[] = [];
-  try {
-    for (const path of paths) if (path) locks.push(await claimFile(path));
-    return await write();
-  } finally {
-    for (const lock of locks) lock?.release();
-  }
+  using locks = new DisposableStack();
+  for (const path of paths) if (path) locks.adopt(await claimFile(path), (lock) => lock?.release());
+  return await write();
 }
 
 async function claimFile(path: string): Promise<FileLock | undefined> {

@@ -43,15 +43,11 @@ export async function readFileSource(path: string, content: SourceContent): Prom
   }
   const directory = await findAofDirectory(path);
   if (directory !== undefined) return readAofDirectory(directory, content);
-  const file = await open(path).catch((error) => {
+  await using file = await open(path).catch((error) => {
     throw cannotOpen(path, error);
   });
-  try {
-    noteFile(await file.stat(), content);
-    await readSingleFile(streamOf(file), path, content);
-  } finally {
-    await file.close();
-  }
+  noteFile(await file.stat(), content);
+  await readSingleFile(streamOf(file), path, content);
   const siblingDirectory = join(dirname(path), 'appendonlydir');
   if (path.endsWith('.rdb') && (await listManifests(siblingDirectory)).length > 0) {
     content.gap ??= `the append-only directory ${siblingDirectory} may have later writes`;
@@ -85,32 +81,29 @@ async function readAofDirectory(directory: AofDirectory, content: SourceContent)
   const { manifest, files: paths } = directory;
   content.name = dirname(manifest);
   content.notes.add(`Read all ${paths.length} files that ${manifest} lists.`);
+  await using opened = new AsyncDisposableStack();
   const files: FileHandle[] = [];
-  try {
-    // All files are opened first, because a running server deletes them when it rewrites its log.
-    for (const path of paths) {
-      const fix = 'Copy the whole directory again, while the server is not rewriting it.';
-      const file = await open(path).catch((error) => {
-        throw badOption(`cannot open ${path}, which ${manifest} lists`, fix, error);
-      });
-      files.push(file);
-      content.expected.fileBytes += (await file.stat()).size;
-    }
-    const replay = new AofReplay(content);
-    for (const [index, file] of files.entries()) {
-      const name = paths[index] as string;
-      const input = await openInput(countBytes(streamOf(file), content), name);
-      const end = await readRedisFile(input, content, replay);
-      // An empty base file in command format means an empty server, but a valid RDB file is never
-      // empty.
-      const isCutOff =
-        (end.truncatedBytes > 0 && index < files.length - 1) ||
-        (input.head === '' && name.endsWith('.rdb'));
-      if (isCutOff) throw badOption(`${name} is truncated`, 'Copy the complete file again.');
-      recordTruncation(name, end, content);
-    }
-  } finally {
-    await Promise.all(files.map((file) => file.close()));
+  // All files are opened first, because a running server deletes them when it rewrites its log.
+  for (const path of paths) {
+    const fix = 'Copy the whole directory again, while the server is not rewriting it.';
+    const file = await open(path).catch((error) => {
+      throw badOption(`cannot open ${path}, which ${manifest} lists`, fix, error);
+    });
+    files.push(opened.use(file));
+    content.expected.fileBytes += (await file.stat()).size;
+  }
+  const replay = new AofReplay(content);
+  for (const [index, file] of files.entries()) {
+    const name = paths[index] as string;
+    const input = await openInput(countBytes(streamOf(file), content), name);
+    const end = await readRedisFile(input, content, replay);
+    // An empty base file in command format means an empty server, but a valid RDB file is never
+    // empty.
+    const isCutOff =
+      (end.truncatedBytes > 0 && index < files.length - 1) ||
+      (input.head === '' && name.endsWith('.rdb'));
+    if (isCutOff) throw badOption(`${name} is truncated`, 'Copy the complete file again.');
+    recordTruncation(name, end, content);
   }
 }
 

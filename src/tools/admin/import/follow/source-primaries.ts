@@ -133,14 +133,12 @@ async function withServers<Result>(
   use: (servers: SourceServers) => Promise<Result>,
 ): Promise<Result> {
   const timeoutMs = Math.min(options.timeoutMs, TIMEOUT_MS_MAX);
-  const servers = new SourceServers({ ...options, timeoutMs });
+  await using servers = new SourceServers({ ...options, timeoutMs });
   try {
     return await use(servers);
   } catch (error) {
     const isBusy = hasCode(error, 'BAD_OPTION') && BUSY_SERVER.test(error.message);
     throw isBusy ? new KvorumError('NO_ANSWER', error.message, error.fix) : error;
-  } finally {
-    await servers.close();
   }
 }
 

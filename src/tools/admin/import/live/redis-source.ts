@@ -64,15 +64,11 @@ export async function readLiveSource(
   content: SourceContent,
   options: LiveOptions,
 ): Promise<void> {
-  const servers = new SourceServers({ ...options, login: url.login });
+  await using servers = new SourceServers({ ...options, login: url.login });
   content.name = url.address;
   content.database = url.database;
-  try {
     const reader = new LiveReader(servers, content);
     await (options.keys ? reader.readKeys(url.address, options.keys) : reader.read(url.address));
-  } finally {
-    await servers.close();
-  }
 }
 
 class LiveReader {

@@ -92,7 +92,7 @@ export class SourceServers {
     }
   }
 
-  async close(): Promise<void> {
+  async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
     const opened = await Promise.allSettled(this.#connections.values());
     await Promise.all(opened.map((each) => each.status === 'fulfilled' && each.value.close()));

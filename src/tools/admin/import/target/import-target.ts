@@ -87,6 +87,10 @@ export class ImportTarget {
     await Promise.all([...this.#clients.values()].flat().map((client) => client.close()));
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   #anyKeyspace(): string {
     return this.#clients.keys().next().value as string;
   }
