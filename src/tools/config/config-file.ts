@@ -112,16 +112,13 @@ function pathOf({ instancePath }: SchemaError): TomlPath {
  * A table's own error is dropped if there is an error inside the table.
  */
 function groupErrorsByValue(errors: readonly SchemaError[]): [SchemaError, ...SchemaError[]][] {
-  const groups = new Map<string, [SchemaError, ...SchemaError[]]>();
-  for (const error of errors) {
-    const path = error.instancePath;
-    if (error.keyword === 'anyOf') continue;
-    if (errors.some(({ instancePath: other }) => other.startsWith(`${path}/`))) continue;
-    const group = groups.get(path);
-    if (group === undefined) groups.set(path, [error]);
-    else group.push(error);
-  }
-  return [...groups.values()];
+  const innermost = errors.filter(({ instancePath: path, keyword }) => {
+    return (
+      keyword !== 'anyOf' && !errors.some((other) => other.instancePath.startsWith(`${path}/`))
+    );
+  });
+  const groups = Map.groupBy(innermost, ({ instancePath }) => instancePath);
+  return [...groups.values()] as [SchemaError, ...SchemaError[]][];
 }
 
 function schemaError(forms: [SchemaError, ...SchemaError[]], at: ValueLocation['at']): KvorumError {

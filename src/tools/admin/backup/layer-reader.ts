@@ -35,11 +35,10 @@ export class LayerReader {
   constructor(store: BackupStore, slots: ReadonlyMap<Slot, SlotLayers>) {
     this.#store = store;
     for (const { file, slot, offset, length } of [...slots.values()].flat()) {
-      const extent = this.#extents.get(file) ?? { fromSlot: slot, toSlot: slot, end: 0 };
+      const extent = this.#extents.getOrInsert(file, { fromSlot: slot, toSlot: slot, end: 0 });
       extent.fromSlot = Math.min(extent.fromSlot, slot);
       extent.toSlot = Math.max(extent.toSlot, slot);
       extent.end = Math.max(extent.end, offset + length);
-      this.#extents.set(file, extent);
     }
     const fileCounts = new Uint32Array(SLOT_COUNT);
     for (const { fromSlot, toSlot } of this.#extents.values()) {

@@ -31,9 +31,7 @@ export class SavedSlots {
   }
 
   of(keyspace: KeyspaceNumber): Map<Slot, StoredPart[]> {
-    const slots = this.#slots.get(keyspace) ?? new Map<Slot, StoredPart[]>();
-    this.#slots.set(keyspace, slots);
-    return slots;
+    return this.#slots.getOrInsertComputed(keyspace, () => new Map());
   }
 
   digestOf(keyspace: KeyspaceNumber, slot: Slot): bigint {

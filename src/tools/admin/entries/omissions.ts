@@ -14,12 +14,11 @@ export class Omissions {
   }
 
   add(reason: string, name: Buffer | string): void {
-    const known = this.#byReason.get(reason) ?? { count: 0, examples: [] };
+    const known = this.#byReason.getOrInsert(reason, { count: 0, examples: [] });
     known.count += 1;
     if (known.examples.length < EXAMPLES_MAX) {
       known.examples.push(typeof name === 'string' ? name : excerpt(name));
     }
-    this.#byReason.set(reason, known);
   }
 
   counts(): Record<string, number> {

@@ -19,8 +19,7 @@ export class SourceIndexes {
 
   /** Adds or replaces an index. */
   put(keyspace: string, index: FoundIndex): void {
-    const byName = this.#byKeyspace.get(keyspace) ?? new Map<string, PlacedIndex>();
-    this.#byKeyspace.set(keyspace, byName.set(index.name, { ...index, keyspace }));
+    this.#byKeyspace.getOrInsert(keyspace, new Map()).set(index.name, { ...index, keyspace });
   }
 
   delete({ keyspace, name }: PlacedIndex): void {

@@ -43,9 +43,7 @@ export class BatchWriter {
 
   /** Queues commands that must be committed together. */
   add(keyspace: string, transaction: Transaction): void {
-    const batch = this.#batches.get(keyspace);
-    if (batch === undefined) this.#batches.set(keyspace, [transaction]);
-    else batch.push(transaction);
+    this.#batches.getOrInsert(keyspace, []).push(transaction);
     this.#commands += transaction.length;
     for (const words of transaction) {
       for (const word of words) this.#bytes += typeof word === 'number' ? 0 : word.length;

@@ -105,8 +105,7 @@ export class StreamApplier {
       const keyspace = claims.keyspaceOf(database);
       if (keyspace === undefined) continue;
       if (!target.has(keyspace)) await this.#claim(keyspace);
-      const translated = this.#translated.get(keyspace) ?? [];
-      this.#translated.set(keyspace, translated);
+      const translated = this.#translated.getOrInsert(keyspace, []);
       const adapted = adaptToVersion(command, this.shard.redisVersion);
       for (const words of translateCommand(adapted, { keyspace, schedule })) translated.push(words);
       this.#count({ isExpiry: this.#unscheduleDeleted(keyspace, command) });

@@ -47,9 +47,7 @@ export async function readLayout(servers: SourceServers, seed: Address): Promise
   const fingerprint = [...ranges.keys()].sort().join();
   const slotsByOwner = new Map<Address, SlotRange[]>();
   for (const { owner, range } of [...ranges.values()].sort((a, b) => a.range[0] - b.range[0])) {
-    const slots = slotsByOwner.get(owner) ?? [];
-    slots.push(range);
-    slotsByOwner.set(owner, slots);
+    slotsByOwner.getOrInsert(owner, []).push(range);
   }
   return {
     primaries: [...primaries],

@@ -46,8 +46,7 @@ export class SourceServers {
   async pipeline(shard: Shard, commands: readonly Command[]): Promise<RespValue[]> {
     const name = `${shard.address}/${shard.database}`;
     for (let reconnects = 0; ; reconnects++) {
-      const opening = this.#connections.get(name) ?? this.#open(shard);
-      this.#connections.set(name, opening);
+      const opening = this.#connections.getOrInsertComputed(name, () => this.#open(shard));
       const connection = await opening;
       try {
         return await Promise.all(commands.map((command) => connection.send(...command)));

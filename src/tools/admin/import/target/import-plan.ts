@@ -186,8 +186,7 @@ export class ImportPlan {
     };
     if (chosen !== undefined) this.sources.set(nameOf(chosen), []);
     for (const [keyspace, destination] of this.#destinations) {
-      const name = nameOf(destination);
-      this.sources.set(name, [...(this.sources.get(name) ?? []), keyspace]);
+      this.sources.getOrInsert(nameOf(destination), []).push(keyspace);
     }
   }
 

@@ -100,9 +100,7 @@ export class KeyspaceLoads {
   }
 
   #attempt(keyspace: string): Promise<Attempt> {
-    const attempt = this.#attempts.get(keyspace) ?? this.#request(keyspace);
-    this.#attempts.set(keyspace, attempt);
-    return attempt;
+    return this.#attempts.getOrInsertComputed(keyspace, () => this.#request(keyspace));
   }
 
   async #request(keyspace: string): Promise<Attempt> {

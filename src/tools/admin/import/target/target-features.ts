@@ -90,9 +90,7 @@ export class TargetFeatures {
   }
 
   #isKnown(command: string): Promise<boolean> {
-    const isKnown = this.#isKnownByCommand.get(command) ?? this.#probe(command);
-    this.#isKnownByCommand.set(command, isKnown);
-    return isKnown;
+    return this.#isKnownByCommand.getOrInsertComputed(command, () => this.#probe(command));
   }
 
   /** Unlike COMMAND INFO, a call without arguments needs no right. Its error tells the answer. */
