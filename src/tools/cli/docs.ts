@@ -4,7 +4,7 @@
 import { type Command, Option } from 'commander';
 import { badOption } from '../../base/errors.ts';
 import { Manual, type Match } from '../admin/manual.ts';
-import { printData, printJson, textTable } from './terminal/output.ts';
+import { printData, printJson, printOutput, textTable } from './terminal/output.ts';
 import { adaptCommands } from './terminal/suggested-commands.ts';
 
 const HELP = `
@@ -53,22 +53,14 @@ export function defineDocs(command: Command): void {
     });
 }
 
-function printMatches(matches: readonly Match[], { json }: DocsFlags): void {
-  if (json) {
-    printJson({ matches });
-    return;
-  }
+function printMatches(matches: readonly Match[], flags: DocsFlags): void {
   const sections = matches.map(({ reference, lines }) => [reference, ...lines].join('\n  '));
   const hint = `${adaptCommands('kvorum docs PAGE#SECTION')} prints a section.`;
-  printData(`${[...sections, hint].join('\n\n')}\n`);
+  printOutput(flags, { matches }, () => [...sections, hint].join('\n\n'));
 }
 
-function printContents(manual: Manual, { json }: DocsFlags): void {
+function printContents(manual: Manual, flags: DocsFlags): void {
   const pages = manual.listPages();
-  if (json) {
-    printJson({ directory: manual.root, pages });
-    return;
-  }
   const table = textTable(
     [
       { title: 'Page', text: ({ name }) => name },
@@ -77,5 +69,6 @@ function printContents(manual: Manual, { json }: DocsFlags): void {
     pages,
   );
   const where = `The pages, examples/ and deploy/ are in ${manual.root}`;
-  printData(`${table}\n\n${adaptCommands('kvorum docs PAGE')} prints a page. ${where}\n`);
+  const hint = `${adaptCommands('kvorum docs PAGE')} prints a page. ${where}`;
+  printOutput(flags, { directory: manual.root, pages }, () => `${table}\n\n${hint}`);
 }

@@ -135,7 +135,8 @@ function refuseDuplicates(uses: readonly { name: string; address: Address | unde
   }
 }
 
-function shiftPort(address: Address, number: number): Address {
+/** Returns the address for the process with this number. Throws BAD_OPTION. */
+export function shiftPort(address: Address, number: number): Address {
   const { host, port } = splitAddress(address);
   const shifted = port + PORT_STEP * number;
   if (shifted <= PORT_MAX) return joinAddress(host, shifted);

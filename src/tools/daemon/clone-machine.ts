@@ -7,13 +7,12 @@ import { badOption } from '../../base/errors.ts';
 import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import type { Disk } from '../../base/host/host.ts';
 import { silentLog } from '../../base/host/node-log.ts';
-import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
+import type { Address } from '../../base/ids.ts';
 import { isFirstProcess, machineOf, processNumberOf } from '../../base/process-names.ts';
 import { type CloneOptions, type ClonePlan, planClone } from '../../cluster/node/identity/clone.ts';
 import type { Addresses } from '../../cluster/topology/topology.ts';
 import { isStoredData } from '../../parts/storage/open-engine.ts';
-import { processDirectory } from '../config/process-config.ts';
-import { PORT_STEP } from '../config/process-count.ts';
+import { processDirectory, shiftPort } from '../config/process-config.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
 import { isNodeEntry } from './directory-entries.ts';
 import { listStoredProcesses } from './processes/process-directories.ts';
@@ -33,24 +32,24 @@ export async function cloneMachines(
     return machine && shiftPorts(machine, processNumberOf(name));
   };
   await using cleanUp = new AsyncDisposableStack();
-    const plans: (ClonePlan & { directory: string; disk: Disk })[] = [];
-    for (const directory of await listProcessDirectories(directories)) {
-      const disk = await openNodeDisk(directory);
-      const lock = await disk.lock();
-cleanUp.defer(() => restoreOwner(directory, disk));
-cleanUp.defer(() => lock.release());
-      const plan = await planClone({ disk, log: silentLog }, { machines, isForced, locateProcess });
-      if (plan !== undefined) plans.push({ ...plan, directory, disk });
-    }
-    for (const { apply, disk } of plans) {
-      await apply();
-      // The backups of the original are not those of the clone.
-      if ((await disk.list()).includes(BACKUP_HISTORY_NAME)) await disk.remove(BACKUP_HISTORY_NAME);
-    }
-    const firstProcesses = plans.filter(({ name = '' }) => isFirstProcess({ name }));
-    return firstProcesses.map(({ directory, leftOut, name, uuid }) => {
-      return { directory, name, uuid, leftOut };
-    });
+  const plans: (ClonePlan & { directory: string; disk: Disk })[] = [];
+  for (const directory of await listProcessDirectories(directories)) {
+    const disk = await openNodeDisk(directory);
+    const lock = await disk.lock();
+    cleanUp.defer(() => restoreOwner(directory, disk));
+    cleanUp.defer(() => lock.release());
+    const plan = await planClone({ disk, log: silentLog }, { machines, isForced, locateProcess });
+    if (plan !== undefined) plans.push({ ...plan, directory, disk });
+  }
+  for (const { apply, disk } of plans) {
+    await apply();
+    // The backups of the original are not those of the clone.
+    if ((await disk.list()).includes(BACKUP_HISTORY_NAME)) await disk.remove(BACKUP_HISTORY_NAME);
+  }
+  const firstProcesses = plans.filter(({ name = '' }) => isFirstProcess({ name }));
+  return firstProcesses.map(({ directory, leftOut, name, uuid }) => {
+    return { directory, name, uuid, leftOut };
+  });
 }
 
 /**
@@ -72,10 +71,7 @@ async function listProcessDirectories(directories: readonly string[]): Promise<s
 }
 
 function shiftPorts(machine: Addresses, processNumber: number): Addresses {
-  const shift = (address: Address) => {
-    const { host, port } = splitAddress(address);
-    return joinAddress(host, port + PORT_STEP * processNumber);
-  };
+  const shift = (address: Address) => shiftPort(address, processNumber);
   return {
     clientAddress: shift(machine.clientAddress),
     httpAddress: shift(machine.httpAddress),

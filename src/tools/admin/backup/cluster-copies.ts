@@ -264,6 +264,11 @@ export class ClusterCopies {
     return this.request(request, json) as Promise<Body>;
   }
 
+  /** Sends a request whose failure does no harm. Never rejects. */
+  async tryRequest(request: ClusterRequest): Promise<void> {
+    await this.requestJson({ retryMs: 0, ...request }).catch(() => undefined);
+  }
+
   /** Sends a request to one node after another until it succeeds. */
   async request<T>(
     request: ClusterRequest,

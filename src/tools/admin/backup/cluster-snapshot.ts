@@ -83,7 +83,8 @@ export class ClusterSnapshot {
     }
     this.#cluster = cluster;
     this.#path = `/v1/snapshots/${taken.id}`;
-    const renew = () => this.#changeLease('PUT', `${this.#path}/lease`);
+    // If a renewal fails, the next read reports the lost snapshot.
+    const renew = () => cluster.tryRequest({ method: 'PUT', path: `${this.#path}/lease` });
     this.#renewal = setInterval(renew, taken.renewEveryMs).unref();
   }
 
@@ -124,20 +125,13 @@ export class ClusterSnapshot {
     }));
     const path = `${CONSUMERS}/${this.consumer.id}/position`;
     const body = { atMs: this.takenAtMs, positions };
-    await this.#cluster
-      .requestJson({ method: 'PUT', path, body, retryMs: 0 })
-      .catch(() => undefined);
+    await this.#cluster.tryRequest({ method: 'PUT', path, body });
   }
 
-  /** Frees the disk space of the snapshot. Never rejects. */
+  /** Frees the disk space of the snapshot. Never rejects, because the lease also ends by itself. */
   async release(): Promise<void> {
     clearInterval(this.#renewal);
-    await this.#changeLease('DELETE', this.#path);
-  }
-
-  /** A failure is ignored: the next read reports a lost snapshot, and a lease ends by itself. */
-  async #changeLease(method: 'PUT' | 'DELETE', path: string): Promise<void> {
-    await this.#cluster.requestJson({ method, path, retryMs: 0 }).catch(() => undefined);
+    await this.#cluster.tryRequest({ method: 'DELETE', path: this.#path });
   }
 }
 

@@ -4,6 +4,7 @@
 // backups keep their files.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { sum, sumBytes } from '../../../base/lists/sums.ts';
 import { packItems, splitDigest } from '../../../cluster/node/backup-format.ts';
 import type { BackupStore } from './backup-store.ts';
 import { LayerReader, sortSlots } from './layer-reader.ts';
@@ -36,13 +37,9 @@ export function findFullTier(files: readonly ManifestFile[]): ManifestFile[] {
   const sizes = runs.map((run) => Math.max(RUN_BYTES_MIN, sumBytes(run)));
   const first = sizes.findIndex((size, index) => {
     const later = sizes.slice(index + 1);
-    return later.length >= TIER_FACTOR && later.reduce((a, b) => a + b) >= TIER_FACTOR * size;
+    return later.length >= TIER_FACTOR && sum(later) >= TIER_FACTOR * size;
   });
   return first === -1 ? [] : runs.slice(first).flat();
-}
-
-export function sumBytes(files: readonly ManifestFile[]): number {
-  return files.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
 export interface CompactionRequest {

@@ -3,9 +3,9 @@
 // so a file is read only if its tag has changed, and on a local disk also about once a day.
 
 import { hasCode, messageOf } from '../../../base/errors.ts';
+import { sumBytes } from '../../../base/lists/sums.ts';
 import { isCompacted, numberOf } from './backup-directory.ts';
 import { type BackupStore, type ListedFile, readAhead } from './backup-store.ts';
-import { sumBytes } from './compaction.ts';
 import type { DataFiles } from './data-files.ts';
 import { checkFile, checkUnlistedFile, type ManifestFile } from './slot-file.ts';
 

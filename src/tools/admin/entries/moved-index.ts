@@ -4,7 +4,7 @@
 //
 // Names and words have one character for each byte.
 
-import { printable } from '../../../base/byte-text.ts';
+import { printable, toBytes } from '../../../base/byte-text.ts';
 import { badOption } from '../../../base/errors.ts';
 import { type IndexDefinition, parseRecordedDefinition } from '../../../parts/search/definition.ts';
 import { SearchError } from '../../../parts/search/option-reader.ts';
@@ -56,7 +56,7 @@ export function defineIndex(
 }
 
 export function toJsonIndex({ aliases, words }: MovedIndex): JsonIndex {
-  const encode = (texts: readonly string[]) => texts.map((text) => toJsonBytes(toBuffer(text)));
+  const encode = (texts: readonly string[]) => texts.map((text) => toJsonBytes(toBytes(text)));
   return { index: encode(words), ...(aliases.length > 0 && { aliases: encode(aliases) }) };
 }
 
@@ -117,8 +117,4 @@ function listFieldProperties(field: Field): unknown[] {
   ];
   if (field.kind !== 'VECTOR') return [...common, field.weight, field.separator];
   return [...common, field.algorithm, field.elementType, field.dimensions, field.metric];
-}
-
-export function toBuffer(word: string): Buffer {
-  return Buffer.from(word, 'latin1');
 }

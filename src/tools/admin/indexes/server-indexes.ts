@@ -1,12 +1,12 @@
 // Asks a server for the search indexes of a database. Kvorum returns their definitions as they are.
 // For Redis and for Kvorum 0.6.0, they are derived from FT.INFO.
 
-import { escapeControls } from '../../../base/byte-text.ts';
+import { escapeControls, toBytes } from '../../../base/byte-text.ts';
 import { hasCode } from '../../../base/errors.ts';
 import { refuseUnsupported } from '../../../parts/search/option-reader.ts';
 import { isUnknownCommand } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { defineIndex, type FoundIndex, toBuffer } from '../entries/moved-index.ts';
+import { defineIndex, type FoundIndex } from '../entries/moved-index.ts';
 import { parseIndexInfo, toItems, toWords } from './index-info.ts';
 
 /** Sends a command that only reads. Rejects with a KvorumError for an error reply. */
@@ -42,7 +42,7 @@ export async function describeIndexes(ask: Ask, names: readonly string[]): Promi
   const indexes: FoundIndex[] = [];
   let mayLackAliases = false;
   for (const name of names) {
-    const askAbout = (command: string) => ask(command, toBuffer(name)).catch(toRefusal);
+    const askAbout = (command: string) => ask(command, toBytes(name)).catch(toRefusal);
     const [info, aliases, synonyms] = await Promise.all([
       askAbout('FT.INFO'),
       askAbout('FT.ALIASLIST'),

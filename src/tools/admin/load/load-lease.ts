@@ -35,8 +35,7 @@ export class LoadLease {
   /** Never rejects, because the lease also ends by itself. */
   async end(): Promise<void> {
     this.letExpire();
-    const request = { method: 'DELETE', path: this.path, retryMs: BRIEF_RETRY_MS } as const;
-    await Promise.allSettled([this.#cluster.requestJson(request)]);
+    await this.#cluster.tryRequest({ method: 'DELETE', path: this.path, retryMs: BRIEF_RETRY_MS });
   }
 }
 

@@ -171,8 +171,7 @@ class BackupJob {
     const body = { number: report.number, location, ...totalsOf(report), tookMs, everyMs };
     const path = `/v1/backups${queryOf({ consumer: report.consumer?.name })}`;
     // The console and the metrics show the latest backup. It is complete even if this fails.
-    const request = { method: 'POST', path, body, retryMs: 0 } as const;
-    await this.#cluster.requestJson(request).catch(() => undefined);
+    await this.#cluster.tryRequest({ method: 'POST', path, body });
   }
 
   async unlock(): Promise<void> {

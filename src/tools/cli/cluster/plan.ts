@@ -12,7 +12,7 @@ import type {
 } from '../../../cluster/node/control/members/member-changes.ts';
 import { fetchJson, memberPath, queryOf, sendJson } from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
-import { printData, printJson } from '../terminal/output.ts';
+import { printData, printJson, printOutput } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
 import { formatDisks } from './disk-table.ts';
 import { setPartition } from './keyspace-partition.ts';
@@ -117,8 +117,7 @@ async function cancel(flags: PlanFlags): Promise<void> {
   const outcome = flags.wait
     ? 'the slot migration has been reverted'
     : 'the slot migration is being reverted: kvorum status shows the progress';
-  if (flags.json) printJson(topology);
-  else printData(`${adaptCommands(outcome)}\n`);
+  printOutput(flags, topology, () => adaptCommands(outcome));
 }
 
 /** Returns the member to be replaced, whose location the new node should inherit. */

@@ -1,6 +1,7 @@
 // A disk and a network that exist only in memory, for the nodes of a rehearsal. They need no file,
 // port or descriptor, so they work on a full disk, and nothing outside the process can reach them.
 
+import { setImmediate as nextTick } from 'node:timers/promises';
 import { KvorumError } from '../../../base/errors.ts';
 import type {
   Disk,
@@ -17,6 +18,7 @@ import type { Address } from '../../../base/ids.ts';
 /** The engine derives its limits from the size of its disk, so this is an ordinary size. */
 const SPACE: DiskSpace = { freeBytes: 2 ** 36, totalBytes: 2 ** 36 };
 
+/** Like a real disk, this one responds only after the event loop has handled other input. */
 export class MemoryDisk implements Disk {
   readonly #files = new Map<string, MemoryFile>();
 
@@ -148,11 +150,6 @@ export function memoryNetwork(): Network {
       };
     },
   };
-}
-
-/** Like a real disk, this one responds only after the event loop has handled other input. */
-function nextTick(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }
 
 function fileError(name: string, what: string): KvorumError {

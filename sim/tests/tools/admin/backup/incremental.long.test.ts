@@ -3,9 +3,9 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { sumBytes } from '../../../../../src/base/lists/sums.ts';
 import { readContents } from '../../../../../src/cluster/keyspace/slot-reads/part-contents.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
-import { sumBytes } from '../../../../../src/tools/admin/backup/compaction.ts';
 import {
   BackupChain,
   type ChainedBackup,

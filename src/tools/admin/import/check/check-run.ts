@@ -3,9 +3,10 @@
 // While an importer runs, both sides change. A key that differs is then read again from both, and
 // is reported only if it differs each time.
 
+import { toBytes } from '../../../../base/byte-text.ts';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isEntry } from '../../entries/entry.ts';
-import { type PlacedIndex, toBuffer } from '../../entries/moved-index.ts';
+import { type PlacedIndex } from '../../entries/moved-index.ts';
 import { scanPages } from '../../entries/scan-pages.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import { isOwnKey, readFence } from '../follow/fenced-target.ts';
@@ -70,7 +71,7 @@ export async function checkImport(options: CheckOptions): Promise<{ isFollowed: 
   for (const [keyspace, own] of Map.groupBy(options.indexes, (index) => index.keyspace)) {
     const indexes = new TargetIndexes(target, { keyspace, overwrites: false });
     for (const index of own) {
-      if (!(await indexes.has(index))) onDifference(keyspace, toBuffer(index.name), 'index');
+      if (!(await indexes.has(index))) onDifference(keyspace, toBytes(index.name), 'index');
     }
   }
   return { isFollowed };

@@ -76,7 +76,7 @@ export class SourcePrimaries {
 }
 
 async function findPrimaries(servers: SourceServers, seed: Address): Promise<Primary[]> {
-  const info = await readInfo(servers, seed);
+  const info = await servers.readInfo(seed);
   refuseOtherServers(seed, info);
   const version = infoField(info, 'redis_version');
   if (Number.parseInt(version ?? '', 10) < VERSION_MIN) {
@@ -111,7 +111,7 @@ async function describePrimary(
   address: Address,
   slots: readonly SlotRange[],
 ): Promise<Primary> {
-  const info = await readInfo(servers, address);
+  const info = await servers.readInfo(address);
   if (infoField(info, 'role') !== 'master') throw unreachable(address, 'it is not a primary');
   const offset = Number(infoField(info, 'master_repl_offset'));
   return {
@@ -121,10 +121,6 @@ async function describePrimary(
     offset,
     redisVersion: infoField(info, 'redis_version'),
   };
-}
-
-async function readInfo(servers: SourceServers, address: Address): Promise<string> {
-  return String(await servers.require({ address, database: '0' }, 'INFO'));
 }
 
 /** Uses new connections, because any server may have been restarted since the last search. */

@@ -67,8 +67,8 @@ export async function readLiveSource(
   await using servers = new SourceServers({ ...options, login: url.login });
   content.name = url.address;
   content.database = url.database;
-    const reader = new LiveReader(servers, content);
-    await (options.keys ? reader.readKeys(url.address, options.keys) : reader.read(url.address));
+  const reader = new LiveReader(servers, content);
+  await (options.keys ? reader.readKeys(url.address, options.keys) : reader.read(url.address));
 }
 
 class LiveReader {
@@ -87,7 +87,7 @@ class LiveReader {
   }
 
   async read(seed: Address): Promise<void> {
-    const info = await this.#readInfo(seed);
+    const info = await this.#servers.readInfo(seed);
     refuseOtherServers(seed, info);
     if (infoField(info, 'cluster_enabled') !== '1') return this.#readServers([seed], 'all');
     const before = await readLayout(this.#servers, seed);
@@ -113,19 +113,15 @@ class LiveReader {
     }
   }
 
-  async #readInfo(address: Address): Promise<string> {
-    return String(await this.#servers.require({ address, database: '0' }, 'INFO'));
-  }
-
   async #readServers(addresses: readonly Address[], which: 'all' | 'missing'): Promise<void> {
     for (const address of which === 'all' ? addresses : []) {
       this.#content.expected.keys += countKeys(
-        await this.#readInfo(address),
+        await this.#servers.readInfo(address),
         this.#content.database,
       );
     }
     for (const address of addresses) {
-      const info = await this.#readInfo(address);
+      const info = await this.#servers.readInfo(address);
       this.#checkRole(address, info);
       this.#hasAbsoluteExpiry = Number.parseInt(infoField(info, 'redis_version') ?? '', 10) >= 7;
       if (which === 'all' && infoField(info, 'number_of_libraries') !== '0')
@@ -139,7 +135,7 @@ class LiveReader {
       }
       // Checks the role again, because a replica that resynchronizes replaces its data during the
       // scan.
-      const later = await this.#readInfo(address);
+      const later = await this.#servers.readInfo(address);
       this.#checkRole(address, later);
       const isReplica = infoField(later, 'role') === 'slave';
       if (isReplica && infoField(later, 'master_replid') !== infoField(info, 'master_replid')) {

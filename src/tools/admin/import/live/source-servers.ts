@@ -69,6 +69,10 @@ export class SourceServers {
     return reply;
   }
 
+  async readInfo(address: Address): Promise<string> {
+    return String(await this.require({ address, database: '0' }, 'INFO'));
+  }
+
   /**
    * Sends commands for one key to the server that owns it, following MOVED and ASK. Returns the
    * first error reply, or else the last reply.

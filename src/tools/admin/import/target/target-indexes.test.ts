@@ -2,10 +2,11 @@
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
+import { toBytes } from '../../../../base/byte-text.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import type { ClusterRequest } from '../../../client/cluster.ts';
 import type { RespValue } from '../../../client/reply-parser.ts';
-import { isMovable, type MovedIndex, toBuffer } from '../../entries/moved-index.ts';
+import { isMovable, type MovedIndex } from '../../entries/moved-index.ts';
 import { SourceIndexes } from '../../entries/source-indexes.ts';
 import { LoggedCommand } from '../files/logged-command.ts';
 import { changeIndexes } from '../files/logged-indexes.ts';
@@ -31,7 +32,7 @@ class LossyTarget extends ImportTarget {
   override async send(database: string, { isRead, words }: ClusterRequest): Promise<RespValue> {
     if (words[0] === 'KV.INDEXES') {
       const indexes = this.indexes.list().filter(isMovable);
-      return indexes.map((index) => [index.words.map(toBuffer), index.aliases.map(toBuffer)]);
+      return indexes.map((index) => [index.words.map(toBytes), index.aliases.map(toBytes)]);
     }
     if (isRead) throw new KvorumError('BAD_OPTION', 'Unknown index name', '');
     const command = new LoggedCommand(words.map((word) => Buffer.from(String(word))));

@@ -1,7 +1,7 @@
 // Compares and writes the search indexes of the target of an import, by the same rules as keys.
 // Only commands of Redis change them, so the target may be a Redis server.
 
-import { escapeControls, printable } from '../../../../base/byte-text.ts';
+import { escapeControls, printable, toBytes } from '../../../../base/byte-text.ts';
 import { groupFields, splitDefinition } from '../../../../parts/search/definition.ts';
 import { isUnknownCommand } from '../../../client/failure.ts';
 import {
@@ -10,7 +10,6 @@ import {
   isMovable,
   type MovedIndex,
   type PlacedIndex,
-  toBuffer,
 } from '../../entries/moved-index.ts';
 import { readIndexName } from '../../indexes/index-info.ts';
 import { readIndexes, toRefusal } from '../../indexes/server-indexes.ts';
@@ -204,7 +203,7 @@ export class TargetIndexes {
     const owner = existing.values().find((each) => isMovable(each) && each.aliases.includes(alias));
     if (owner !== undefined) return owner.name;
     // Before 8.10, Redis does not list aliases.
-    const info = await this.#ask('FT.INFO', toBuffer(alias)).catch(toRefusal);
+    const info = await this.#ask('FT.INFO', toBytes(alias)).catch(toRefusal);
     return info instanceof Error ? undefined : readIndexName(info);
   }
 
@@ -225,7 +224,7 @@ export class TargetIndexes {
   };
 
   async #send(command: string, ...args: string[]): Promise<void> {
-    const words = [command, ...args.map(toBuffer)];
+    const words = [command, ...args.map(toBytes)];
     await this.#target.send(this.#keyspace, { key: undefined, words, isRead: false });
   }
 }
