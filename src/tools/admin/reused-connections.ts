@@ -4,6 +4,7 @@
 
 import { Agent } from 'node:http';
 import { parseLogin } from '../client/node-url.ts';
+import { createAgent } from '../client/open-socket.ts';
 import { loginFrom } from './login.ts';
 import { openHttpTunnel, originOf, protocolOf, tlsFor } from './node-urls.ts';
 
@@ -40,15 +41,8 @@ export class ReusedConnections {
       timeoutMs: this.#timeoutMs,
       login: parseLogin(url) ?? loginFrom(process.env),
     };
-    const agent = new Agent(AGENT_OPTIONS);
-    agent.createConnection = (_, onCreated) => {
-      openHttpTunnel(url, options).then(
-        (socket) => onCreated?.(null, socket.setTimeout(IDLE_MS)),
-        (error) => onCreated?.(error, undefined as never),
-      );
-      // An agent may pass its socket to the callback instead, which the types do not express.
-      return undefined as never;
-    };
-    return agent;
+    return createAgent(AGENT_OPTIONS, async () => {
+      return (await openHttpTunnel(url, options)).setTimeout(IDLE_MS);
+    });
   }
 }

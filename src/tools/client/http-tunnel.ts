@@ -4,13 +4,13 @@
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { Agent, type IncomingMessage, request } from 'node:http';
+import { type IncomingMessage, request } from 'node:http';
 import type { Socket } from 'node:net';
 import { badOption, ERROR_CODES, KvorumError, messageOf } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
 import { abortable, Cluster, type ClusterOptions } from './cluster.ts';
 import type { Lease } from './node-pool.ts';
-import { noAnswer, openSocket, unreachable } from './open-socket.ts';
+import { createAgent, noAnswer, openSocket, unreachable } from './open-socket.ts';
 import { ReplyError } from './reply-parser.ts';
 
 /** A reverse proxy in front of the HTTP ports. Its address is the first of `options.nodes`. */
@@ -34,20 +34,12 @@ export class NotFoundError extends KvorumError {}
 
 export class HttpTunnel {
   readonly #destination: HttpDestination;
-  readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  readonly #agent = createAgent({ keepAlive: true, maxSockets: 1 }, () => this.#connect());
   /** The node of the latest connection. */
   #address: Address | undefined;
 
   constructor(destination: HttpDestination) {
     this.#destination = destination;
-    this.#agent.createConnection = (_, onCreated) => {
-      this.#connect().then(
-        (socket) => onCreated?.(null, socket),
-        (error) => onCreated?.(error, undefined as never),
-      );
-      // An agent may pass its socket to the callback instead, which the types do not express.
-      return undefined as never;
-    };
   }
 
   /**

@@ -7,6 +7,7 @@ import type { Executor, Word } from './executor.ts';
 import type { CancelSignal } from './kv-reply.ts';
 import type { RespValue } from './reply-parser.ts';
 import type { Key } from './request-options.ts';
+import { scanPages } from './scan-pages.ts';
 
 export interface WaitOptions {
   /** How long to wait for an element; may be Infinity. Default: 0. Other calls are not delayed. */
@@ -140,13 +141,10 @@ export class KeyHandle {
     rejectUnknownOptions(options, ['match']);
     const match =
       options.match === undefined ? [] : ['MATCH', checkBytes('pattern', options.match)];
-    let cursor = '0';
-    do {
+    yield* scanPages((cursor) => {
       const rest = () => [cursor, ...match, 'COUNT', SCAN_COUNT];
-      const [next, page] = await this.query(command, rest, (reply) => reply as [Buffer, Buffer[]]);
-      cursor = String(next);
-      yield page;
-    } while (cursor !== '0');
+      return this.query(command, rest, (reply) => reply);
+    });
   }
 }
 

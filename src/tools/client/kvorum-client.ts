@@ -43,6 +43,7 @@ import type {
   UpdateOptions,
   WriteOptions,
 } from './request-options.ts';
+import { scanPages } from './scan-pages.ts';
 import { KvorumSession, type SessionToken } from './session.ts';
 import { type SubscribeOptions, Subscriber, type Subscription, type Topic } from './subscriber.ts';
 import {
@@ -302,20 +303,17 @@ export class KvorumClient extends Commands {
       const words = [command, cursor, ...match, 'COUNT', SCAN_COUNT];
       return this.#cluster.send({ key: undefined, words, isRead: true, signal });
     };
-    let cursor = '0';
     // KV.SCAN is preferred, because with `redirect = "moved"` SCAN lists only the keys of one node.
     let command = 'KV.SCAN';
-    do {
-      const page = await send(command, cursor).catch((error) => {
+    const pages = scanPages((cursor) => {
+      return send(command, cursor).catch((error) => {
         if (!hasCode(error, 'NOT_PERMITTED') || command === 'SCAN') throw error;
         // The user may be allowed to run only SCAN.
         command = 'SCAN';
         return send(command, cursor);
       });
-      const [next, keys] = page as [Buffer, Buffer[]];
-      cursor = String(next);
-      yield* keys;
-    } while (cursor !== '0');
+    });
+    for await (const keys of pages) yield* keys;
   }
 
   /**

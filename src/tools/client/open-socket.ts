@@ -4,6 +4,7 @@
 // HTTP port switches to the Redis protocol after `CONNECT redis:0`, and the Redis port switches to
 // HTTP after the command KV.HTTP.
 
+import { Agent, type AgentOptions } from 'node:http';
 import { connect as connectSocket, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { KvorumError, messageOf } from '../../base/errors.ts';
@@ -72,6 +73,20 @@ export async function openRedisTunnel(address: Address, options: SocketOptions):
   if (isFromNode || !head.startsWith('HTTP/')) throw error;
   const fix = 'Use the address of a node, or of a proxy that forwards TCP connections.';
   throw new TunnelRefusedError(error.code, error.message, fix);
+}
+
+/** Returns an HTTP agent whose sockets come from `connect`. */
+export function createAgent(options: AgentOptions, connect: () => Promise<Socket>): Agent {
+  const agent = new Agent(options);
+  agent.createConnection = (_, onCreated) => {
+    connect().then(
+      (socket) => onCreated?.(null, socket),
+      (error) => onCreated?.(error, undefined as never),
+    );
+    // An agent may pass its socket to the callback instead, which the types do not express.
+    return undefined as never;
+  };
+  return agent;
 }
 
 /** Sends PING without credentials, and returns the first bytes of the response as text. */

@@ -32,8 +32,8 @@ import { parseScore } from '../../../parts/rdb/rdb-types.ts';
 import { isWrongType } from '../../client/failure.ts';
 import { toPairs } from '../../client/key-handle.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
+import { scanPages } from '../../client/scan-pages.ts';
 import { ARGUMENT_BYTES_MAX, OBSTACLES } from './entry.ts';
-import { scanPages } from './scan-pages.ts';
 
 /** Sends a command for the key. Rejects with a KvorumError if the reply is an error. */
 export type Send = (...words: (string | number | Buffer)[]) => Promise<RespValue>;

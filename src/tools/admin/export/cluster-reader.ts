@@ -8,6 +8,7 @@ import { PieceSequence } from '../../../server/export-format/entries.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
+import { scanPages } from '../../client/scan-pages.ts';
 import {
   CollectionReader,
   DumpBudget,
@@ -16,7 +17,6 @@ import {
 } from '../entries/collection-reader.ts';
 import type { CollectionPiece, Entry } from '../entries/entry.ts';
 import { excerpt } from '../entries/omissions.ts';
-import { scanPages } from '../entries/scan-pages.ts';
 import type { ListedKeyspace } from '../listed-keyspaces.ts';
 
 const WORKERS_MAX = 4;
@@ -46,10 +46,10 @@ export async function readKeyspace(
   const width = Math.ceil(SLOT_COUNT / count);
   const workers = Array.from({ length: count }, async (_, index) => {
     await using cluster = new Cluster(options);
-      await cluster.open();
-      const slots = [index * width, Math.min((index + 1) * width, SLOT_COUNT) - 1] as const;
-      const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
-      await readSlots({ cluster, keyspace: name, budget, notes, onEntries }, slots);
+    await cluster.open();
+    const slots = [index * width, Math.min((index + 1) * width, SLOT_COUNT) - 1] as const;
+    const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
+    await readSlots({ cluster, keyspace: name, budget, notes, onEntries }, slots);
   });
   await Promise.all(workers);
   return notes;

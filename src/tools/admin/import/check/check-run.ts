@@ -3,11 +3,11 @@
 // While an importer runs, both sides change. A key that differs is then read again from both, and
 // is reported only if it differs each time.
 
-import { toBytes } from '../../../../base/byte-text.ts';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { toBytes } from '../../../../base/byte-text.ts';
+import { scanPages } from '../../../client/scan-pages.ts';
 import { isEntry } from '../../entries/entry.ts';
-import { type PlacedIndex } from '../../entries/moved-index.ts';
-import { scanPages } from '../../entries/scan-pages.ts';
+import type { PlacedIndex } from '../../entries/moved-index.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import { isOwnKey, readFence } from '../follow/fenced-target.ts';
 import type { NamedKey } from '../live/redis-source.ts';

@@ -3,8 +3,8 @@
 
 import { badOption, hasCode } from '../../../../base/errors.ts';
 import type { Word } from '../../../client/executor.ts';
+import { scanPages } from '../../../client/scan-pages.ts';
 import type { FeedHeader } from '../../entries/feed-lines.ts';
-import { scanPages } from '../../entries/scan-pages.ts';
 import { retryIfIndeterminate } from '../../retry.ts';
 import { FENCE_KEY } from '../follow/fenced-target.ts';
 import type { ImportTarget } from '../target/import-target.ts';

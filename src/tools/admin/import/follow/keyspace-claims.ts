@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { badOption, hasCode, KvorumError } from '../../../../base/errors.ts';
 import { parseRedisSize } from '../../../../dynamo/protocol/size-limit.ts';
 import type { ReportResponse } from '../../../../server/api/keyspaces.ts';
-import { scanPages } from '../../entries/scan-pages.ts';
+import { scanPages } from '../../../client/scan-pages.ts';
 import type { ListedKeyspace } from '../../listed-keyspaces.ts';
 import type { SlotRange } from '../live/source-cluster.ts';
 import { infoField } from '../live/source-servers.ts';

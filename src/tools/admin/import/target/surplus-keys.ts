@@ -2,9 +2,9 @@
 // include keys deleted from the source in between, but also keys that clients wrote to the target.
 // The two cannot be distinguished, so they are deleted only on request.
 
+import { scanPages } from '../../../client/scan-pages.ts';
 import { isExpiredKey, isUnsupportedKey } from '../../entries/entry.ts';
 import { Omissions } from '../../entries/omissions.ts';
-import { scanPages } from '../../entries/scan-pages.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { retryIfIndeterminate } from '../../retry.ts';
 import type { ImportPlan } from './import-plan.ts';

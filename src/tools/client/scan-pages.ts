@@ -1,6 +1,6 @@
 // Follows the cursor of SCAN, or of another command that replies with a cursor and a page.
 
-import type { RespValue } from '../../client/reply-parser.ts';
+import type { RespValue } from './reply-parser.ts';
 
 /** Yields each page, which may be empty, before it requests the next. */
 export async function* scanPages(
