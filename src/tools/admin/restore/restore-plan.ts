@@ -3,7 +3,7 @@
 
 import { printable } from '../../../base/byte-text.ts';
 import { badOption, KvorumError } from '../../../base/errors.ts';
-import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import { parseClientGlob } from '../../../base/glob.ts';
 import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import { countValues } from '../../../cluster/keyspace/slot-reads/part-contents.ts';
 import { isPage } from '../../../cluster/node/backup-format.ts';
@@ -17,6 +17,7 @@ import { SavedSlots } from '../backup/saved-slots.ts';
 import { planRecords, type RestoreRecords } from './interrupted-restore.ts';
 import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
+import type { SelectedKeys } from './restore-portions.ts';
 import { refuseOldCluster } from './restore-release.ts';
 import { refuseUnmergeableKeys } from './unmergeable-keys.ts';
 
@@ -47,11 +48,8 @@ export interface DroppedSiblings {
   readonly examples: readonly string[];
 }
 
-/** The keys that a restore reads. */
-interface Selection {
+interface Selection extends SelectedKeys {
   readonly request: RestoreRequest;
-  readonly slots: SavedSlots;
-  readonly glob: Glob | undefined;
 }
 
 /** A restore that has passed all checks. */
@@ -114,9 +112,7 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   const { chosen, steps } = await chooseKeyspaces(selection, current);
   const indexes = await chooseIndexes(selection, chosen);
   const definitions = chooseDefinitions(request, indexes);
-  const { slots } = selection;
-  const selected = { store, manifest, slots, match: glob };
-  await refuseOldCluster(cluster, { ...selected, keyspaces: chosen, definitions });
+  await refuseOldCluster(cluster, { ...selection, keyspaces: chosen, definitions });
   const planned = steps.map((step) => step.saved);
   const targets = [...planned, ...current];
   const missing = chosen.filter(({ name }) => !includesName(targets, name));
@@ -129,7 +125,7 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
     const dropped = isNarrower ? await countSiblings(selection, saved) : undefined;
     if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
     const isNew = planned.includes(target);
-    if (target.isActiveActive && !isNew) await refuseUnmergeableKeys(selected, saved);
+    if (target.isActiveActive && !isNew) await refuseUnmergeableKeys(selection, saved);
     keyspaces.push({ saved, dropped, isNew });
   }
   const records = await planRecords(

@@ -13,14 +13,22 @@ import {
   prepareForRestore,
   readChunk,
 } from '../../../cluster/node/backup-format.ts';
+import { type Manifest, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
-import { LayerReader } from '../backup/layer-reader.ts';
-import type { SlotLayers } from '../backup/saved-slots.ts';
+import { LayerReader, sortSlots } from '../backup/layer-reader.ts';
+import type { SavedSlots, SlotLayers } from '../backup/saved-slots.ts';
 
 /** A portion takes no further part once it has this size. */
 const PORTION_BYTES = 1024 * 1024;
 /** Limits the work of a request that deletes the keys of slots which the backup has few keys in. */
 const SLOTS_PER_PORTION = 256;
+
+/** The keys that a restore reads. */
+export interface SelectedKeys {
+  readonly request: { readonly store: BackupStore; readonly manifest: Manifest };
+  readonly slots: SavedSlots;
+  readonly glob: Glob | undefined;
+}
 
 export interface SavedContents {
   readonly store: BackupStore;
@@ -39,6 +47,27 @@ export interface RestorePortion {
   readonly isContinuation: boolean;
   /** Number of slots that end in the portion. */
   readonly slotCount: number;
+}
+
+export function selectContents(
+  { glob, request, slots }: SelectedKeys,
+  { flushed = 0, number }: SavedKeyspace,
+  onDamaged: SavedContents['onDamaged'],
+): SavedContents {
+  const { manifest, store } = request;
+  const layers = slots.of(number);
+  return { store, layers, savedAtMs: timeOf(manifest), flushed, match: glob, onDamaged };
+}
+
+/** Yields the parts that a restore would send. They may also have keys that do not match. */
+export async function* readSelectedParts(
+  selected: SelectedKeys,
+  saved: SavedKeyspace,
+): AsyncGenerator<SlotPart> {
+  // The restore itself reports the damage.
+  const contents = selectContents(selected, saved, () => undefined);
+  const reader = new LayerReader(contents.store, contents.layers);
+  for (const [slot] of sortSlots(contents.layers)) yield* readSlot(contents, reader, slot);
 }
 
 /** Yields the portions for these ascending slots. A slot that the backup lacks is sent as empty. */

@@ -2,29 +2,17 @@
 // names the release that the whole backup needs, so the keys are read only if the cluster is older.
 
 import { KvorumError } from '../../../base/errors.ts';
-import type { Glob } from '../../../base/glob.ts';
 import { formatRelease } from '../../../base/release.ts';
-import type { SlotPart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
 import type { Definitions } from '../../../server/api/maintenance.ts';
-import { type Manifest, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
-import type { BackupStore } from '../backup/backup-store.ts';
+import type { SavedKeyspace } from '../backup/backup-directory.ts';
 import type { ClusterCopies } from '../backup/cluster-copies.ts';
-import { LayerReader, sortSlots } from '../backup/layer-reader.ts';
 import {
   BASE_RELEASE,
   findReleaseOfDefinitions,
   findReleaseOfPart,
   UNNAMED_RELEASE_MAX,
 } from '../backup/needed-release.ts';
-import type { SavedSlots } from '../backup/saved-slots.ts';
-import { readSlot } from './restore-portions.ts';
-
-export interface SelectedKeys {
-  readonly store: BackupStore;
-  readonly manifest: Manifest;
-  readonly slots: SavedSlots;
-  readonly match: Glob | undefined;
-}
+import { readSelectedParts, type SelectedKeys } from './restore-portions.ts';
 
 /** What a restore would write. */
 export interface SelectedContents extends SelectedKeys {
@@ -37,7 +25,8 @@ export async function refuseOldCluster(
   cluster: ClusterCopies,
   selected: SelectedContents,
 ): Promise<void> {
-  const { definitions, keyspaces, manifest } = selected;
+  const { definitions, keyspaces } = selected;
+  const { manifest } = selected.request;
   const { neededRelease = UNNAMED_RELEASE_MAX } = manifest;
   if (neededRelease <= BASE_RELEASE) return;
   const release = Math.max(BASE_RELEASE, await cluster.readRelease());
@@ -62,20 +51,7 @@ export async function refuseOldCluster(
 async function findReleaseOfKeys(selected: SelectedKeys, saved: SavedKeyspace): Promise<number> {
   let release = BASE_RELEASE;
   for await (const part of readSelectedParts(selected, saved)) {
-    release = Math.max(release, findReleaseOfPart(part, selected.match));
+    release = Math.max(release, findReleaseOfPart(part, selected.glob));
   }
   return release;
-}
-
-/** Yields the parts that a restore would send. They may also have keys that do not match. */
-export async function* readSelectedParts(
-  { manifest, match, slots, store }: SelectedKeys,
-  { flushed = 0, number }: SavedKeyspace,
-): AsyncGenerator<SlotPart> {
-  const layers = slots.of(number);
-  // The restore itself reports the damage.
-  const onDamaged = () => undefined;
-  const contents = { store, layers, match, savedAtMs: timeOf(manifest), flushed, onDamaged };
-  const reader = new LayerReader(store, layers);
-  for (const [slot] of sortSlots(layers)) yield* readSlot(contents, reader, slot);
 }

@@ -14,7 +14,7 @@ import type { RestoreSurvey } from '../../../cluster/keyspace/bulk-load/unfinish
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import { addCounts, countSavedKeys } from '../../../cluster/node/backup-format.ts';
 import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
-import { manifestName, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
+import { manifestName } from '../backup/backup-directory.ts';
 import { hasSameUuid } from '../backup/backup-origin.ts';
 import { corruptionError } from '../backup/backup-store.ts';
 import type { RestoreOptions } from '../backup/cluster-copies.ts';
@@ -33,6 +33,7 @@ import {
   type RestorePortion,
   readRestorePortions,
   type SavedContents,
+  selectContents,
 } from './restore-portions.ts';
 import { loadSlots, type SlotLoadOptions } from './restore-tables.ts';
 
@@ -251,16 +252,6 @@ async function compareSlots(
 function listMatchingSlots(pattern: string | undefined): Slot[] {
   const only = pattern === undefined ? undefined : onlySlotOf(Buffer.from(pattern));
   return only === undefined ? Array.from({ length: SLOT_COUNT }, (_, at) => at as Slot) : [only];
-}
-
-function selectContents(
-  { glob, request, slots }: RestorePlan,
-  { flushed = 0, number }: SavedKeyspace,
-  onDamaged: SavedContents['onDamaged'],
-): SavedContents {
-  const { manifest, store } = request;
-  const layers = slots.of(number);
-  return { store, layers, savedAtMs: timeOf(manifest), flushed, match: glob, onDamaged };
 }
 
 async function countUnchangedKeys(

@@ -7,7 +7,7 @@ import { idOfValue, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import { findInliningObstacle } from '../../../parts/datatypes/inlining.ts';
 import type { SavedKeyspace } from '../backup/backup-directory.ts';
 import { Omissions } from '../entries/omissions.ts';
-import { readSelectedParts, type SelectedKeys } from './restore-release.ts';
+import { readSelectedParts, type SelectedKeys } from './restore-portions.ts';
 
 /** `saved` has the name of its target. Rejects with BAD_OPTION. */
 export async function refuseUnmergeableKeys(
@@ -20,8 +20,7 @@ export async function refuseUnmergeableKeys(
       if (!isHead(head)) continue;
       // A head with pages comes again with its last chunk.
       if (!part.isChunk && idOfValue(head.value) !== NO_PAGES) continue;
-      if (selected.match?.matches(key) === false || hasExpired(head.expiresAt, Date.now()))
-        continue;
+      if (selected.glob?.matches(key) === false || hasExpired(head.expiresAt, Date.now())) continue;
       const obstacle = findInliningObstacle(head.value);
       if (obstacle !== undefined) refused.add(obstacle, key);
     }
