@@ -57,7 +57,9 @@ export class PageSpool implements Pages {
   async close(): Promise<void> {
     this.#space.release(this.#reservedBytes);
     this.#reservedBytes = 0;
-    await this.#file?.close();
+    const file = this.#file;
+    this.#file = undefined;
+    if (file !== undefined) await this.#space.closeFile(file);
   }
 
   async #append(bytes: Buffer): Promise<void> {
