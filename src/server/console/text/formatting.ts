@@ -8,6 +8,7 @@ const STEPS = [
   [60, 'min'],
   [1, 's'],
 ] as const;
+const DATE_MS_MAX = 8.64e15;
 
 /** Compares names so that `n2` comes before `n10`. */
 export const compareNames = new Intl.Collator('en', { numeric: true }).compare;
@@ -57,7 +58,9 @@ export function formatDuration(ms: number, units = 1): string {
   return `${formatCount(Math.floor(seconds / size))} ${unit}${more}`;
 }
 
+/** An expiry may be later than the last date that JavaScript can represent. */
 export function formatDateTime(ms: number): string {
+  if (ms > DATE_MS_MAX) return `After ${formatDateTime(DATE_MS_MAX)}`;
   return new Date(ms).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
 }
 
