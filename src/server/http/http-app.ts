@@ -17,17 +17,17 @@ import { awaitClockInquiries, watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DATA_CENTER_ROUTES } from './admin/data-center-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
-import { indexesRoute } from './admin/index-routes.ts';
+import { INDEXES_ROUTE } from './admin/index-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
 import { LOAD_ROUTES } from './admin/load-routes.ts';
 import { MEMBER_ROUTES } from './admin/member-routes.ts';
 import { REPAIR_ROUTES } from './admin/repair-routes.ts';
-import { activityRoutes, ownTrafficRoutes, stateRoutes } from './admin/report-routes.ts';
+import { OWN_TRAFFIC_ROUTES, REPORT_ROUTES } from './admin/report-routes.ts';
 import { RESTORE_ROUTES } from './admin/restore-routes.ts';
 import { COMMANDS_ROUTE, SESSION_ROUTE } from './admin/session-routes.ts';
 import { SETTING_ROUTES } from './admin/setting-routes.ts';
 import { BACKUP_CONSUMER_ROUTES, SNAPSHOT_ROUTES } from './admin/snapshot-routes.ts';
-import { metricsRoute, PROBE_ROUTES, STATUS_ROUTE } from './admin/status-routes.ts';
+import { PROBE_ROUTES, STATUS_ROUTE } from './admin/status-routes.ts';
 import { addDocument, collectRoutes } from './api-document.ts';
 import { addConsole } from './console-routes.ts';
 import { guardOrigins } from './cross-origin.ts';
@@ -109,7 +109,11 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     clientErrorHandler: (error, socket) => onUnreadable(error.code, socket),
   });
   const { access, clock } = view.resp.info;
-  const shared = { view, log, memory: new RequestMemory(), slices: TimeSlices.oncePerTick(clock) };
+  const reporter = new Reporter(view);
+  reporter.history.start();
+  app.addHook('onClose', async () => reporter.history.close());
+  const slices = TimeSlices.oncePerTick(clock);
+  const shared = { view, log, reporter, metricsPage, slices, memory: new RequestMemory() };
   limitPipelining(app, shared);
   handleErrors(app, log);
   const methods = methodsByPath(app);
@@ -136,18 +140,14 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   acceptAnyBody(app, shared.memory);
   await collectRoutes(app);
   addConsole(app, view);
-  await addRoutes(app, shared, metricsPage);
+  await addRoutes(app, shared);
   addDocument(app);
   handleOtherMethods(app, methods);
   return app;
 }
 
 /** Adds the routes of the API under their tags, in the order in which /v1/docs shows them. */
-async function addRoutes(
-  app: FastifyInstance,
-  shared: RouteDependencies,
-  metricsPage: HttpAppOptions['metricsPage'],
-): Promise<void> {
+async function addRoutes(app: FastifyInstance, shared: RouteDependencies): Promise<void> {
   const { view } = shared;
   const add = (
     tag: string,
@@ -159,21 +159,13 @@ async function addRoutes(
       for (const addTo of routes) addTo(scope, tag, shared);
     });
   };
-  const reporter = new Reporter(view);
-  reporter.history.start();
-  app.addHook('onClose', async () => reporter.history.close());
-  add('cluster', [...PROBE_ROUTES, metricsRoute(metricsPage), ...ownTrafficRoutes(reporter)]);
-  add(
-    'cluster',
-    [SESSION_ROUTE, ...stateRoutes(reporter), ...activityRoutes(reporter), indexesRoute(reporter)],
-    acceptJson,
-  );
+  add('cluster', [...PROBE_ROUTES, ...OWN_TRAFFIC_ROUTES]);
+  add('cluster', [SESSION_ROUTE, ...REPORT_ROUTES, INDEXES_ROUTE], acceptJson);
   add('cluster', [STATUS_ROUTE, ...SETTING_ROUTES], acceptJson);
   add('redis', [COMMANDS_ROUTE]);
   app.register(async (scope) => addRedisRoutes(scope, shared));
   add('changes', FEED_ROUTES, acceptJson);
-  add('members', MEMBER_ROUTES, acceptJson);
-  add('members', DATA_CENTER_ROUTES, acceptJson);
+  add('members', [...MEMBER_ROUTES, ...DATA_CENTER_ROUTES], acceptJson);
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);
   add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...LOAD_ROUTES, ...DEFINITION_ROUTES]);

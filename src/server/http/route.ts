@@ -17,6 +17,8 @@ import type { Log } from '../../base/host/host.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { findKeyspace, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import { type Json, optional, text } from '../api/schema.ts';
+import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
+import type { Reporter } from '../reports/reporter.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { notReady } from './problem.ts';
 import { discardUnreadBody } from './request-memory.ts';
@@ -26,6 +28,8 @@ import type { SharedResources } from './response-body.ts';
 export interface RouteDependencies extends SharedResources {
   readonly view: NodeView;
   readonly log: Log;
+  readonly reporter: Reporter;
+  readonly metricsPage: () => Promise<MetricsPage>;
 }
 
 /** The argument of a handler: a validated request, and what the handler needs to serve it. */
@@ -58,6 +62,12 @@ export class Call<Params = unknown, Query = unknown, Body = unknown> {
     const node = this.view.running();
     if (node === undefined) throw notReady(this.view.stage());
     return node;
+  }
+
+  /** Throws NOT_READY while the node is starting, because it does not know the members yet. */
+  get reporter(): Reporter {
+    this.requireNode();
+    return this.shared.reporter;
   }
 
   /** The keyspace that the path names. Throws NO_SUCH_KEYSPACE. */

@@ -6,10 +6,9 @@ import { reportExtents } from '../../../cluster/node/served-requests.ts';
 import { exactObject, optional, text } from '../../api/schema.ts';
 import { HealthResponse, ReadinessResponse, StatusResponse } from '../../api/status.ts';
 import { withLocations } from '../../reports/backup-history.ts';
-import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
 import { REQUEST_KINDS, readinessOf } from '../../reports/readiness.ts';
 import type { NodeView, RunningNode } from '../node-view.ts';
-import { type Route, route } from '../route.ts';
+import { route } from '../route.ts';
 
 export const PROBE_ROUTES = [
   route('GET /healthz', {
@@ -36,21 +35,18 @@ export const PROBE_ROUTES = [
       return readiness;
     },
   }),
-];
-
-export function metricsRoute(loadPage: () => Promise<MetricsPage>): Route {
-  return route('GET /metrics', {
+  route('GET /metrics', {
     id: 'getMetrics',
     summary: 'Get the metrics of this node, for Prometheus',
     right: 'info',
     returns: ['Prometheus text format.', { content: { 'text/plain': { schema: text() } } }],
     problems: 'none',
-    async run({ reply }) {
-      const page = await loadPage();
+    async run({ reply, shared }) {
+      const page = await shared.metricsPage();
       return reply.type(page.contentType).send(await page.text());
     },
-  });
-}
+  }),
+];
 
 export const STATUS_ROUTE = route('GET /v1/status', {
   id: 'getStatus',
