@@ -5,11 +5,9 @@ import Type from 'typebox';
 import { LEVEL_NAMES } from '../../../dynamo/protocol/consistency-level.ts';
 import type { LiveValue } from '../../../dynamo/protocol/request.ts';
 import { boolean, exactObject, optional, text } from '../../api/schema.ts';
+import { TTL_MS_MAX } from '../../resp/commands/kv-commands.ts';
 import { bytePieces, encodedFieldPieces, type Pieces } from '../response-body.ts';
 import { KeyspaceParams } from '../route.ts';
-
-/** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
-const TTL_MS_MAX = 100 * 365 * 86_400_000;
 
 const level = (about: string) => text(`${about} A number, or ${LEVEL_NAMES.join(', ')}.`);
 const KeyEncoding = optional(

@@ -20,6 +20,7 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { Store } from '../../../cluster/node/store.ts';
 import { decodeContext, encodeContext } from '../../../dynamo/causality/context.ts';
+import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { ConsistencyLevel } from '../../../dynamo/protocol/consistency-level.ts';
 import {
   describeValidLevels,
@@ -39,11 +40,12 @@ import { oneKey } from '../../../redis/commands/key-specs.ts';
 import {
   isFailedWrite,
   readFailedReply,
+  replyOf,
   SYNTAX_ERROR,
   WRONG_TYPE,
   writeFailedReply,
 } from '../../../redis/commands/replies/error-replies.ts';
-import { error, map, type Reply, type ReplyNode } from '../../../redis/commands/replies/reply.ts';
+import { map, type Reply } from '../../../redis/commands/replies/reply.ts';
 import type { Order, RowTraits } from '../../../redis/commands/traits.ts';
 import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
 import { dataCenterCounts, formatExplanation } from '../../reports/explanation-text.ts';
@@ -58,9 +60,9 @@ const VERSIONED: RowTraits = {
 };
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
-const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');
 /** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
-const TTL_MS_MAX = 100 * 365 * 86_400_000;
+export const TTL_MS_MAX = 100 * 365 * 86_400_000;
+const PXAT_MS_MAX = Number.MAX_SAFE_INTEGER;
 
 export const KV_COMMANDS = serverCommands('kvorum', [
   {
@@ -73,15 +75,11 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     summary: 'Returns all values of a key, and the context with which to replace them.',
     since: '0.1.0',
     async run(call) {
-      const access = new KeyAccess(call);
       const { keyspace } = call.session;
-      const options = parseKvOptions(call.args, 2, ['R', 'AFTER']);
-      if (options.kind === 'refused') return options.reply;
-      const { R, AFTER } = options.values;
-      const r = parseLevelOption('R', R);
-      if (isReply(r)) return r;
-      const after = AFTER && decodeContext(AFTER.toString('latin1'), keyspace);
-      const outcome = await access.read(call.args[1] as Buffer, { r, after });
+      const options = parseOptions(call, 2, ['R', 'AFTER']);
+      if ('refused' in options) return options.refused;
+      const { level: r, context: after } = options;
+      const outcome = await new KeyAccess(call).read(call.args[1] as Buffer, { r, after });
       return readReply(call.store, keyspace, outcome);
     },
   },
@@ -103,16 +101,10 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     summary: 'Writes a value that replaces the versions that the writer has seen.',
     since: '0.1.0',
     async run(call) {
-      const options = parseKvOptions(call.args, 3, ['CONTEXT', 'IF', 'W', 'TTL', 'PXAT']);
-      if (options.kind === 'refused') return options.reply;
-      const ttl = parseNumberOption('TTL', options.values.TTL, TTL_MS_MAX);
-      if (isReply(ttl)) return ttl;
-      const at = parseNumberOption('PXAT', options.values.PXAT, Number.MAX_SAFE_INTEGER);
-      if (isReply(at)) return at;
-      if (at !== undefined && ttl !== undefined) return SYNTAX_ERROR;
-      const expiresAt = ttl === undefined ? (at ?? 'default') : call.store.wallMs() + ttl;
-      const change: Change = { kind: 'put', value: call.args[2] as Buffer, expiresAt };
-      return write(call, change, options.values);
+      const options = parseOptions(call, 3, ['CONTEXT', 'IF', 'W', 'TTL', 'PXAT']);
+      if ('refused' in options) return options.refused;
+      const { expiresAt = 'default' } = options;
+      return write(call, { kind: 'put', value: call.args[2] as Buffer, expiresAt }, options);
     },
   },
   {
@@ -125,9 +117,8 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     summary: 'Deletes the versions of a key that the writer has seen.',
     since: '0.1.0',
     async run(call) {
-      const options = parseKvOptions(call.args, 2, ['CONTEXT', 'IF', 'W']);
-      if (options.kind === 'refused') return options.reply;
-      return write(call, { kind: 'delete' }, options.values);
+      const options = parseOptions(call, 2, ['CONTEXT', 'IF', 'W']);
+      return 'refused' in options ? options.refused : write(call, { kind: 'delete' }, options);
     },
   },
   {
@@ -146,18 +137,10 @@ export const KV_COMMANDS = serverCommands('kvorum', [
   },
 ]);
 
-async function write(
-  call: ClientCall,
-  change: Change,
-  { CONTEXT, IF, W }: Readonly<Partial<Record<KvOption, Buffer>>>,
-): Promise<Reply> {
-  const access = new KeyAccess(call);
+async function write(call: ClientCall, change: Change, options: KvOptions): Promise<Reply> {
   const { keyspace } = call.session;
-  const w = parseLevelOption('W', W);
-  if (isReply(w)) return w;
-  const condition = IF && CONDITIONS.find((each) => each === IF.toString('latin1').toLowerCase());
-  if (IF !== undefined && condition === undefined) return NO_CONDITION;
-  const context = CONTEXT && decodeContext(CONTEXT.toString('latin1'), keyspace);
+  const { context, condition, level: w } = options;
+  const access = new KeyAccess(call);
   const outcome = await access.write(call.args[1] as Buffer, change, { context, condition, w });
   return writeReply(call.store, keyspace, outcome);
 }
@@ -209,69 +192,58 @@ function mergeFields(merge: MergeReport | undefined): (readonly [Reply, Reply])[
   return [['merge-failed', merge.why]];
 }
 
-function isReply(value: ConsistencyLevel | undefined | ReplyNode): value is ReplyNode {
-  return typeof value === 'object';
+type KvOption = 'R' | 'W' | 'TTL' | 'PXAT' | 'CONTEXT' | 'IF' | 'AFTER';
+
+interface KvOptions {
+  readonly level: ConsistencyLevel | undefined;
+  readonly context: VersionVector | undefined;
+  readonly condition: Condition | undefined;
+  readonly expiresAt: number | undefined;
 }
-
-export type KvOption = 'R' | 'W' | 'TTL' | 'PXAT' | 'CONTEXT' | 'IF' | 'AFTER';
-
-export type KvOptions =
-  | { readonly kind: 'options'; readonly values: Readonly<Partial<Record<KvOption, Buffer>>> }
-  | { readonly kind: 'refused'; readonly reply: Reply };
 
 /**
  * Parses the options of a KV command from argument `from` on. They may come in any order and letter
- * case; each may occur once and takes one argument.
+ * case; each may occur once and takes one argument. Throws BAD_CONTEXT.
  */
-export function parseKvOptions(
-  args: ClientCall['args'],
+function parseOptions(
+  { args, session, store }: ClientCall,
   from: number,
   allowed: readonly KvOption[],
-): KvOptions {
-  const values: Partial<Record<KvOption, Buffer>> = {};
+): KvOptions | { readonly refused: Reply } {
+  const words: Partial<Record<KvOption, Buffer>> = {};
   for (let at = from; at < args.length; at += 2) {
     const typed = (args[at] as Buffer).toString('latin1');
     const name = allowed.find((each) => each === typed.toUpperCase());
     if (name === undefined) {
-      const why = `unknown option '${printable(typed)}', expected`;
-      return refused(error(`ERR ${why} ${allowed.join(', ')} [BAD_OPTION]`));
+      return badOption(`unknown option '${printable(typed)}', expected ${allowed.join(', ')}`);
     }
-    const value = args[at + 1];
-    if (value === undefined || values[name] !== undefined) return refused(SYNTAX_ERROR);
-    values[name] = value;
+    if (at + 1 === args.length || words[name] !== undefined) return { refused: SYNTAX_ERROR };
+    words[name] = args[at + 1];
   }
-  return { kind: 'options', values };
+  const { R, W, TTL, PXAT, IF, CONTEXT, AFTER } = words;
+  const ttlMs = TTL && parsePositive(TTL, TTL_MS_MAX);
+  if (TTL && !ttlMs) return badOption(`TTL must be an integer from 1 to ${TTL_MS_MAX}`);
+  const atMs = PXAT && parsePositive(PXAT, PXAT_MS_MAX);
+  if (PXAT && !atMs) return badOption(`PXAT must be an integer from 1 to ${PXAT_MS_MAX}`);
+  if (TTL && PXAT) return { refused: SYNTAX_ERROR };
+  const levelWord = R ?? W;
+  const level = levelWord && parseConsistencyLevel(levelWord.toString('latin1'));
+  if (levelWord && level === undefined) return badOption(describeValidLevels(R ? 'R' : 'W'));
+  const condition = IF && CONDITIONS.find((each) => each === IF.toString('latin1').toLowerCase());
+  if (IF && !condition) return badOption('IF must be absent, present or unchanged');
+  const contextWord = CONTEXT ?? AFTER;
+  const context = contextWord && decodeContext(contextWord.toString('latin1'), session.keyspace);
+  return { level, context, condition, expiresAt: ttlMs ? store.wallMs() + ttlMs : atMs };
 }
 
-/** Parses an integer from 1 to `maximum`. Returns undefined without `word`, or an error reply. */
-export function parseNumberOption(
-  name: KvOption,
-  word: Buffer | undefined,
-  maximum: number,
-): number | undefined | ReplyNode {
-  if (word === undefined) return undefined;
+/** Returns undefined unless the word is an integer from 1 to `maximum`. */
+function parsePositive(word: Buffer, maximum: number): number | undefined {
   const value = integer64(word);
-  if (value !== undefined && value >= 1n && value <= BigInt(maximum)) return Number(value);
-  return badOption(`${name} must be an integer from 1 to ${maximum}`);
+  return value !== undefined && value >= 1n && value <= maximum ? Number(value) : undefined;
 }
 
-/**
- * Parses a consistency level. Returns undefined without `word`, or an error reply if it is invalid.
- */
-export function parseLevelOption(
-  name: 'R' | 'W',
-  word: Buffer | undefined,
-): ConsistencyLevel | undefined | ReplyNode {
-  if (word === undefined) return undefined;
-  return parseConsistencyLevel(word.toString('latin1')) ?? badOption(describeValidLevels(name));
-}
-
-function badOption(rule: string): ReplyNode {
-  return { kind: 'error', text: `ERR ${rule} [BAD_OPTION]` };
-}
-
-function refused(reply: Reply): KvOptions {
-  return { kind: 'refused', reply };
+function badOption(rule: string): { readonly refused: Reply } {
+  return { refused: replyOf('BAD_OPTION', rule) };
 }
 
 function orderOfPut(args: readonly Buffer[]): Order {
