@@ -154,11 +154,8 @@ export class ClauseBinder implements MatchContext {
   }
 
   #findStemmedFields(fields: FieldSet): FieldSet {
-    const stemmed =
-      this.#stemmedFields.get(fields) ??
-      new Set([...fields].filter((field) => !field.flags.has('NOSTEM')));
-    this.#stemmedFields.set(fields, stemmed);
-    return stemmed;
+    const select = () => new Set([...fields].filter((field) => !field.flags.has('NOSTEM')));
+    return this.#stemmedFields.getOrInsertComputed(fields, select);
   }
 
   *#bindTags({ field, tags }: Extract<Clause, { kind: 'tags' }>): Steps<Matcher> {

@@ -23,10 +23,7 @@ export interface NodeView extends ProcessView {
    */
   checkJoiningNode?(node: JoiningNode, isListening: boolean): Promise<void>;
   running(): RunningNode | undefined;
-  readonly resp: Pick<
-    RespServer,
-    'info' | 'drops' | 'spools' | 'waiting' | 'openHttpSession' | 'reserveMemory'
-  >;
+  readonly resp: Pick<RespServer, 'info' | 'drops' | 'spools' | 'openHttpSession'>;
 }
 
 export interface RunningNode extends ObservedNode {

@@ -34,9 +34,7 @@ export function mergeBackups(records: readonly BackupRecord[]): BackupRecord[] {
 /** The records must be sorted, newest first. */
 export function findLatestByLocation(records: readonly BackupRecord[]): Map<string, BackupRecord> {
   const latest = new Map<string, BackupRecord>();
-  for (const record of records) {
-    if (!latest.has(record.location)) latest.set(record.location, record);
-  }
+  for (const record of records) latest.getOrInsert(record.location, record);
   return latest;
 }
 

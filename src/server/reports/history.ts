@@ -8,7 +8,7 @@ import { CALLS_PER_TIMED, type CallCounts } from '../../redis/diagnostics/counte
 import { type SampledKey, sumFrequentKeys } from '../../redis/diagnostics/hot-key-sampler.ts';
 import { readResidentBytes } from '../../redis/services/machine/memory-usage.ts';
 import type { CommandCalls, KeyLoad } from '../api/reports.ts';
-import { dataBytesOf, type KeyCounter } from './node-report.ts';
+import { dataBytesOf, type KeyCounter, nameKeyspace } from './node-report.ts';
 import type { ProcessView } from './process-view.ts';
 import { addCounts, type CacheLookups, coarsen, type Sample, summarizeLookups } from './samples.ts';
 
@@ -111,12 +111,11 @@ export class History {
 
   /** Returns the keys that Redis clients requested most often from this node in the last minute. */
   hotKeys(): KeyLoad[] {
-    const { keyspaces } = this.#view.store;
     const loads = sumFrequentKeys(this.#load.flatMap(({ keys }) => keys)).map(
       ({ keyspace, key, count }): KeyLoad => {
         const encoding = isUtf8(key) ? 'utf8' : 'base64';
         const text = key.toString(encoding);
-        const name = keyspaces.find(({ number }) => number === keyspace)?.name ?? String(keyspace);
+        const name = nameKeyspace(this.#view, keyspace);
         return { keyspace: name, key: text, encoding, perSecond: this.#perSecond(count) };
       },
     );

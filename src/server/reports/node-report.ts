@@ -52,7 +52,7 @@ export function dataBytesOf({ engine }: NodeMetrics): number {
   return engine.tableBytes + engine.valueFileBytes + engine.logBytes;
 }
 
-function nameKeyspace({ store }: Pick<ProcessView, 'store'>, number: number): string {
+export function nameKeyspace({ store }: Pick<ProcessView, 'store'>, number: number): string {
   return store.keyspaces.find((each) => each.number === number)?.name ?? String(number);
 }
 

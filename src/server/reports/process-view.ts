@@ -50,8 +50,6 @@ export interface ProcessView {
     readonly info: RespServerInfo;
     /** Number of connections that the server has closed, by reason. */
     readonly drops: object;
-    /** Number of connections whose next command waits for admission. */
-    readonly waiting: number;
   };
   /** Number of log lines since the start, by result. */
   logLines(): Readonly<Record<'written' | 'dropped' | 'repeated' | 'waiting', number>>;

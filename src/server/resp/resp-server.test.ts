@@ -409,10 +409,10 @@ describe('RespServer on an overloaded node', () => {
     const server = await start({ store: { ...NO_STORE, gate } });
     const raw = new RawClient(server).send('PING\r\nSET a 1\r\n');
     await raw.expect('+PONG\r\n');
-    await until(() => server.waiting === 1);
+    await until(() => server.info.admissionQueue.size === 1);
     raw.socket.resetAndDestroy();
     await until(() => server.info.connectionCount() === 0);
-    assert.equal(server.waiting, 0);
+    assert.equal(server.info.admissionQueue.size, 0);
     gate.open();
     await waitForInputRead(server);
     assert.ok(!data.has('a'));

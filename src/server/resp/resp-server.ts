@@ -101,16 +101,10 @@ export interface RespServer {
   readonly drops: Readonly<Drops>;
   /** The space for requests that are read ahead, which HTTP connections use too. */
   readonly spools: SpoolSpace;
-  /** Number of connections whose next command waits for admission. */
-  readonly waiting: number;
   /** Takes over a connection that arrived at another port. */
   accept(socket: Socket): void;
   /** Opens a session for the commands of an HTTP request, which has no Redis connection. */
   openHttpSession(from: HttpSessionOptions): HttpSession;
-  /**
-   * Reserves memory for an HTTP request; returns false if none is left. Negative values release it.
-   */
-  reserveMemory(bytes: number): boolean;
   /** Stops accepting, finishes in-flight commands and closes, after two seconds at the latest. */
   close(): Promise<void>;
 }
@@ -346,10 +340,6 @@ class ListeningServer implements RespServer, RespServerInfo {
     return Math.min(this.limits.connectionsMax, this.#budget.redisClientsMax);
   }
 
-  get waiting(): number {
-    return this.admissionQueue.size;
-  }
-
   isReady(): boolean {
     return this.#dependencies.isReady();
   }
@@ -359,10 +349,6 @@ class ListeningServer implements RespServer, RespServerInfo {
     if (from.onDisconnect !== undefined)
       this.#httpDisconnects.set(opened.session, from.onDisconnect);
     return opened;
-  }
-
-  reserveMemory(bytes: number): boolean {
-    return this.#dependencies.commandMemory.take(bytes);
   }
 
   *sessions(): Iterable<Session> {
@@ -379,12 +365,12 @@ class ListeningServer implements RespServer, RespServerInfo {
 
   disconnect(session: Session): void {
     session.isKilled = true;
-    this.#connectionOf(session)?.destroy();
+    this.#connections.get(session.id)?.destroy();
     this.#httpDisconnects.get(session)?.();
   }
 
   sendPush(session: Session, reply: Reply): void {
-    this.#connectionOf(session)?.sendUnsolicited(reply);
+    this.#connections.get(session.id)?.sendUnsolicited(reply);
   }
 
   /**
@@ -406,10 +392,6 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.tracking.stop(session);
     this.diagnostics.stopWatching(session);
     this.disconnect(session);
-  }
-
-  #connectionOf(session: Session): Connection | undefined {
-    return this.#connections.get(session.id);
   }
 
   async listen(address: Address, listen: Listen): Promise<void> {

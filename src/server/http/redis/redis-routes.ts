@@ -276,8 +276,8 @@ class RedisRoutes {
     const { words, longest } = step.value;
     const bytes = Math.min(words, longest + WORDS_IN_FLIGHT_MAX) * WORD_OVERHEAD_BYTES;
     if (bytes > FREE_BYTES) {
-      if (!resp.reserveMemory(bytes)) throw memoryExhausted();
-      onResponseFinished(reply, () => resp.reserveMemory(-bytes));
+      if (!resp.info.commandMemory.take(bytes)) throw memoryExhausted();
+      onResponseFinished(reply, () => resp.info.commandMemory.take(-bytes));
     }
     const encoding = reply.request.headers['x-kvorum-encoding'];
     if (encoding === undefined) return parseCommands(body, form);

@@ -10,9 +10,8 @@ import { defineMetrics, mapValues } from './metric-row.ts';
 const described = new WeakMap<NodeMetrics, ReadonlyMap<string, DataCenterStatus>>();
 
 function findDataCenters(view: ProcessView, node: NodeMetrics | undefined) {
-  if (node === undefined) return undefined;
-  if (!described.has(node)) described.set(node, indexByName(view.running()?.dataCenters() ?? []));
-  return described.get(node);
+  const describe = () => indexByName(view.running()?.dataCenters() ?? []);
+  return node && described.getOrInsertComputed(node, describe);
 }
 
 function indexByName<Item extends { readonly name: string }>(items: readonly Item[]) {

@@ -495,7 +495,7 @@ const RESP_ROWS = defineMetrics((view) => view.resp, {
   ],
   kvorum_resp_connections_waiting: [
     'Redis client connections whose next request is waiting for admission.',
-    (resp) => resp.waiting,
+    ({ info }) => info.admissionQueue.size,
   ],
   kvorum_logins_failed_total: [
     'Rejected logins of Redis and HTTP clients.',

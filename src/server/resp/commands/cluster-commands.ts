@@ -13,7 +13,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { ClusterStatus, MemberStatus } from '../../../cluster/node/status.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
-import { CONTAINER, NO_KEYS } from '../../../redis/commands/command.ts';
+import { CONTAINER } from '../../../redis/commands/command.ts';
 import { NOT_AN_INTEGER, readFailedReply } from '../../../redis/commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, type Reply } from '../../../redis/commands/replies/reply.ts';
 import { KEYLESS } from '../../../redis/commands/trait-families.ts';
@@ -39,12 +39,10 @@ const PER_NODE = 'O(N) for N nodes';
 const subcommandRow = rowsWith({ flags: 'stale', traits: KEYLESS, since: '3.0.0' });
 
 function replicasRow(name: string, since: string): ServerRow {
-  return {
+  return subcommandRow({
     name,
     arity: 3,
     flags: 'admin stale',
-    keys: NO_KEYS,
-    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     syntax: 'node-id',
     summary: 'Returns an empty list, because each node appears as a primary without replicas.',
@@ -54,7 +52,7 @@ function replicasRow(name: string, since: string): ServerRow {
       const isKnown = store.cluster.status().members.some(({ id }) => id === wanted);
       return isKnown ? [] : errorWithBytes(`ERR Unknown node ${wanted}`);
     },
-  };
+  });
 }
 
 const SUBCOMMANDS: readonly ServerRow[] = [

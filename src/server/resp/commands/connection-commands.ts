@@ -33,7 +33,6 @@ import { forgetTransaction } from '../../../redis/sessions/open-transaction.ts';
 import { checkClientName } from '../../../redis/sessions/session.ts';
 import { MODULE_LIST } from './module-list.ts';
 
-/** The keyspace of a new connection. */
 const PONG = simple('PONG');
 const WRONG_PASSWORD = error('WRONGPASS invalid username-password pair or user is disabled.');
 const NO_PASSWORD_SET = error(
