@@ -58,12 +58,16 @@ export function decodeKeyName(code: string): KeyName {
   return key === undefined ? { key: base64, encoding: 'base64' } : { key, encoding: 'utf8' };
 }
 
-function pathOf(keyspace: string, code: string, query = ''): string {
-  return `/v1/keyspaces/${encodeURIComponent(keyspace)}/keys/${code}${query}`;
+export function keyspacePath(name: string): string {
+  return `/v1/keyspaces/${encodeURIComponent(name)}`;
+}
+
+function pathOf(keyspace: string, code: string, suffix = ''): string {
+  return `${keyspacePath(keyspace)}/keys/${code}${suffix}?encoding=base64url`;
 }
 
 export async function loadKey(keyspace: string, code: string): Promise<LoadedKey> {
-  const path = pathOf(keyspace, code, '?encoding=base64url');
+  const path = pathOf(keyspace, code);
   const headers = { range: `bytes=0-${SHOWN_BYTES_MAX - 1}` };
   const response = await requestCluster(path, { headers }).catch(async (error: unknown) => {
     if (!(error instanceof NodeError)) throw error;
@@ -96,7 +100,7 @@ function loadedValue(
 
 /** Fetches a complete value, however large. */
 export async function fetchWholeValue(keyspace: string, code: string): Promise<Blob> {
-  const response = await requestCluster(pathOf(keyspace, code, '?encoding=base64url'));
+  const response = await requestCluster(pathOf(keyspace, code));
   return response.blob();
 }
 
@@ -107,15 +111,15 @@ function parseSiblings({ siblings }: SiblingsResponse): LoadedValue[] {
   });
 }
 
-/**
- * Returns the precondition headers that make a write fail if the key has changed since it was read.
- */
-function preconditionHeaders({ context }: Pick<LoadedKey, 'context'>): Record<string, string> {
-  return context === undefined ? { 'if-none-match': '*' } : { 'if-match': `"${context}"` };
-}
-
-async function sendConditionalWrite(...args: Parameters<typeof requestCluster>): Promise<void> {
-  await requestCluster(...args).catch((error: unknown) => {
+/** Sends a write that fails if the key has changed since it was read. */
+async function sendConditionalWrite(
+  path: string,
+  { context }: Pick<LoadedKey, 'context'>,
+  request: { readonly method: string; readonly body?: Blob },
+): Promise<void> {
+  const headers: Record<string, string> =
+    context === undefined ? { 'if-none-match': '*' } : { 'if-match': `"${context}"` };
+  await requestCluster(path, { ...request, headers }).catch((error: unknown) => {
     if (!(error instanceof NodeError) || error.status !== 412) throw error;
     const what = 'Another client has changed this key since it was loaded, so nothing was saved';
     throw new NodeError(412, what, 'Copy your changes, then reload the key.');
@@ -129,12 +133,8 @@ export async function saveKey(
   { value, ttlMs }: { readonly value: BlobPart; readonly ttlMs: number | 'keep' | undefined },
 ): Promise<void> {
   const ttl = ttlMs === 'keep' ? '&keepTtl=true' : ttlMs === undefined ? '' : `&ttl=${ttlMs}`;
-  const path = pathOf(keyspace, code, `?encoding=base64url${ttl}`);
-  await sendConditionalWrite(path, {
-    method: 'PUT',
-    headers: preconditionHeaders(before),
-    body: new Blob([value]),
-  });
+  const body = new Blob([value]);
+  await sendConditionalWrite(pathOf(keyspace, code) + ttl, before, { method: 'PUT', body });
 }
 
 /** Deletes a string unless it has changed since it was read. */
@@ -143,12 +143,11 @@ export async function deleteValue(
   code: string,
   before: Pick<LoadedKey, 'context'>,
 ): Promise<void> {
-  const path = pathOf(keyspace, code, '?encoding=base64url');
-  await sendConditionalWrite(path, { method: 'DELETE', headers: preconditionHeaders(before) });
+  await sendConditionalWrite(pathOf(keyspace, code), before, { method: 'DELETE' });
 }
 
 export function explainKey(keyspace: string, code: string): Promise<ExplanationResponse> {
-  return requestJson(pathOf(keyspace, code, '/explanation?encoding=base64url'));
+  return requestJson(pathOf(keyspace, code, '/explanation'));
 }
 
 /** Scans the next keys on the server, and returns those that match and that the user may access. */
@@ -158,7 +157,7 @@ export function listKeys(
 ): Promise<KeysResponse> {
   const query = new URLSearchParams({ count: String(SCANNED_KEYS), match, permitted: 'true' });
   if (cursor !== undefined) query.set('cursor', cursor);
-  return requestJson(`/v1/keyspaces/${encodeURIComponent(keyspace)}/keys?${query}`, { signal });
+  return requestJson(`${keyspacePath(keyspace)}/keys?${query}`, { signal });
 }
 
 /** Returns the share of the keyspace that lies before a cursor, which begins with a slot. */

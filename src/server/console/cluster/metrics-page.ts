@@ -14,10 +14,7 @@ export function MetricsPage(): Child {
   const [chosen, setChosen] = useState('');
   const { history, rangeButtons } = useHistory();
   const node = chosen === '' ? undefined : chosen;
-  const choices = [
-    ['', 'All nodes'] as const,
-    ...cluster.members.map(({ name }) => [name, name] as const),
-  ];
+  const choices = [['', 'All nodes'] as const, ...cluster.members.map(({ name }) => name)];
   const charts = [
     'requests',
     'cpu',

@@ -1,6 +1,6 @@
 // The list of nodes, and the page of one node.
 
-import type { HistoryPoint, HistoryResponse, NodeReport } from '../../api/reports.ts';
+import type { HistoryResponse, NodeReport } from '../../api/reports.ts';
 import type { Member } from '../../api/status.ts';
 import { isLoggedIn } from '../api/node-api.ts';
 import { type Cluster, useCluster, useUser } from '../shell/contexts.ts';
@@ -17,7 +17,7 @@ import {
   page,
 } from '../ui/components.ts';
 import { openDialog } from '../ui/dialog.ts';
-import { type Column, table } from '../ui/table.ts';
+import { numberColumn, table } from '../ui/table.ts';
 import { a, type Child, code, div, section, use } from '../ui/tags.ts';
 import { autoscalingCard, largeCommandsCard, transactionsCard } from './activity-cards.ts';
 import { dataCenterCard } from './data-center-card.ts';
@@ -68,22 +68,10 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
 export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined): Child {
   const rows = cluster.members.map((member) => {
     const report = reportOf(cluster, member.name);
-    return { member, report, point: seriesOf(recent, member.name).points.at(-1) };
+    const point = report && seriesOf(recent, member.name).points.at(-1);
+    return { member, report, rate: point && point.reads + point.writes, cpu: point?.cpuPercent };
   });
-  type Row = (typeof rows)[number];
-  const figure = (
-    title: string,
-    of: (report: NodeReport, point: HistoryPoint | undefined) => number | undefined,
-    format: (value: number) => string,
-    from?: Column<Row>['from'],
-  ): Column<Row> => {
-    const numberOf = ({ report, point }: Row) => report && of(report, point);
-    const cell = (row: Row) => {
-      const value = numberOf(row);
-      return value === undefined ? '–' : format(value);
-    };
-    return { title, kind: 'number', from, cell, sortBy: (row) => numberOf(row) ?? -1 };
-  };
+  const formatUptime = (ms: number) => formatDuration(ms, 2);
   return table(rows, [
     {
       title: 'Node',
@@ -93,24 +81,14 @@ export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined)
     { title: 'State', cell: ({ member }) => statePill(member) },
     { title: 'Address', from: 'wide', cell: ({ member }) => code(member.clientAddress) },
     { title: 'Release', from: 'wide', cell: ({ report }) => report?.release ?? '–' },
-    figure('Keys', ({ storedKeys }) => storedKeys, formatCount),
-    figure('On disk', ({ dataBytes }) => dataBytes, formatSize),
-    figure('Disk used', computeDiskPercent, formatPercent),
-    figure(
-      'Requests / s',
-      (_, point) => point && point.reads + point.writes,
-      formatCount,
-      'medium',
-    ),
-    figure('CPU', (_, point) => point?.cpuPercent, formatPercent, 'wide'),
-    figure('Memory', ({ memoryBytes }) => memoryBytes, formatSize, 'medium'),
-    figure('Clients', ({ clients }) => clients, formatCount, 'wide'),
-    figure(
-      'Uptime',
-      ({ uptimeMs }) => uptimeMs,
-      (ms) => formatDuration(ms, 2),
-      'medium',
-    ),
+    numberColumn('Keys', ({ report }) => report?.storedKeys),
+    numberColumn('On disk', ({ report }) => report?.dataBytes, formatSize),
+    numberColumn('Disk used', ({ report }) => report && computeDiskPercent(report), formatPercent),
+    { ...numberColumn('Requests / s', ({ rate }) => rate), from: 'medium' },
+    { ...numberColumn('CPU', ({ cpu }) => cpu, formatPercent), from: 'wide' },
+    { ...numberColumn('Memory', ({ report }) => report?.memoryBytes, formatSize), from: 'medium' },
+    { ...numberColumn('Clients', ({ report }) => report?.clients), from: 'wide' },
+    { ...numberColumn('Uptime', ({ report }) => report?.uptimeMs, formatUptime), from: 'medium' },
   ]);
 }
 

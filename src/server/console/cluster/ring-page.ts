@@ -106,20 +106,15 @@ function LocateForm(props: {
   readonly keyspace: string | undefined;
   readonly keyCode: string | undefined;
 }): Child {
-  const { keyspaces } = useUser();
-  const [keyspace, setKeyspace] = useState(props.keyspace || (keyspaces[0]?.name ?? ''));
+  const keyspaces = useUser().keyspaces.map(({ name }) => name);
+  const [keyspace, setKeyspace] = useState(props.keyspace || (keyspaces[0] ?? ''));
   const name = decodeKeyName(props.keyCode ?? '');
   const submit = onSubmit((values) => {
     location.hash = ringAddress(keyspace, encodeKeyName({ key: values('key'), encoding: 'utf8' }));
   });
   return form(
     { class: 'toolbar fill', onSubmit: submit },
-    dropdown(
-      keyspaces.map((each) => [each.name, each.name]),
-      keyspace,
-      setKeyspace,
-      'Keyspace',
-    ),
+    dropdown(keyspaces, keyspace, setKeyspace, 'Keyspace'),
     input({
       name: 'key',
       class: 'mono',

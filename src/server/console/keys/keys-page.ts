@@ -1,7 +1,7 @@
 // The key browser: the keys of one keyspace as a tree or a list, with the open key beside them.
 
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import { decodeKeyName, encodeKeyName, type KeyName } from '../api/key-access.ts';
+import { decodeKeyName, encodeKeyName, type KeyName, keyspacePath } from '../api/key-access.ts';
 import { keyAddress } from '../shell/addresses.ts';
 import { useUser } from '../shell/contexts.ts';
 import { formatAmount, formatList, formatPercent } from '../text/formatting.ts';
@@ -49,7 +49,7 @@ function Browser({
   const scan = useKeyScan(keyspace, query, mayScan);
   const summaries = useMemo(() => new Map<string, KeySummary>(), [scan]);
   const isRestricted = !user.keyPatterns.includes('*');
-  const countPath = `/v1/keyspaces/${encodeURIComponent(keyspace)}/count`;
+  const countPath = `${keyspacePath(keyspace)}/count`;
   const total = useReport<{ keys: number }>(
     user.may('dbsize') && !isRestricted ? countPath : undefined,
     COUNT_MS,

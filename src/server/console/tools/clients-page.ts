@@ -87,10 +87,7 @@ function clientTable(
     { title: 'Last command', from: 'medium', cell: activity },
     numberColumn('Commands', ({ commands }) => commands),
     { ...numberColumn('Idle', ({ idleMs }: Client) => idleMs, formatDuration), from: 'wide' },
-    {
-      ...numberColumn('Connected for', ({ ageMs }: Client) => ageMs, formatDuration),
-      from: 'wide',
-    },
+    { ...numberColumn('Connected for', ({ ageMs }) => ageMs, formatDuration), from: 'wide' },
     disconnect && {
       title: '',
       cell: (client) =>

@@ -144,15 +144,11 @@ export function CommandLinePage(): Child {
     setLine(text);
     control.current?.focus();
   };
+  const keyspaces = user.keyspaces.map(({ name }) => name);
   const actions = [
-    user.keyspaces.length > 1 &&
+    keyspaces.length > 1 &&
       !terminal.queued &&
-      dropdown(
-        user.keyspaces.map(({ name }) => [name, name]),
-        terminal.keyspace ?? '',
-        choose,
-        'Keyspace',
-      ),
+      dropdown(keyspaces, terminal.keyspace ?? '', choose, 'Keyspace'),
     action('Clear', () => show([])),
   ];
   const typing = {

@@ -6,6 +6,7 @@ import type {
   DropResponse,
   ReportResponse as Keyspace,
 } from '../../api/keyspaces.ts';
+import { keyspacePath } from '../api/key-access.ts';
 import { sendJson } from '../api/node-api.ts';
 import { describeMigration, diskTable } from '../cluster/membership.ts';
 import { capitalize, formatAmount, formatDuration, formatList } from '../text/formatting.ts';
@@ -64,10 +65,6 @@ function parseOption(option: string, text: string): unknown {
   return Object.fromEntries(pairs.map(([name, count]) => [name, Number(count)]));
 }
 
-function pathOf(name: string): string {
-  return `/v1/keyspaces/${encodeURIComponent(name)}`;
-}
-
 interface KeyspaceDialogProps {
   /** Undefined for a new keyspace. */
   readonly keyspace: Keyspace | undefined;
@@ -75,7 +72,7 @@ interface KeyspaceDialogProps {
 }
 
 export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Child {
-  const [name, setName] = useState('');
+  const [name, setName] = useState(keyspace?.name ?? '');
   /** Only edited options are sent, so that the cluster derives the others. */
   const [edits, setEdits] = useState<Readonly<Record<string, string>>>({});
   const [plan, setPlan] = useState<Plan>();
@@ -106,25 +103,21 @@ export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Chi
   };
   const renderRows = (rows: typeof MAIN_FIELDS) =>
     rows.map((row) => div({ class: 'row' }, row.map(renderField)));
+  const isLossy = plan !== undefined && plan.copyLoss.length > 0;
   const lacksRoom = (plan?.shortages ?? []).length > 0;
   const submit = async () => {
+    const alter = (query: string) => {
+      return sendJson<ChangeResponse>('PATCH', `${keyspacePath(name)}?${query}`, options);
+    };
     if (keyspace === undefined) await sendJson('POST', '/v1/keyspaces', { name, ...options });
     else if (plan === undefined) {
-      setPlan(
-        (await sendJson<ChangeResponse>('PATCH', `${pathOf(keyspace.name)}?dryRun=true`, options))
-          .plan,
-      );
+      setPlan((await alter('dryRun=true')).plan);
       return undefined;
-    } else
-      await sendJson(
-        'PATCH',
-        `${pathOf(keyspace.name)}?force=${plan.copyLoss.length > 0 || lacksRoom}`,
-        options,
-      );
+    } else await alter(`force=${isLossy || lacksRoom}`);
     onChange();
     return keyspace === undefined ? 'Keyspace created' : 'Keyspace altered';
   };
-  const isLossy = plan !== undefined && plan.copyLoss.length > 0;
+
   const applyText = lacksRoom ? 'Apply anyway' : 'Apply';
   const nextStep = plan === undefined ? 'Show plan' : isLossy ? 'Give up the replicas' : applyText;
   return dialog({
@@ -178,10 +171,8 @@ export function DropDialog({
   readonly onChange: () => void;
 }): Child {
   const [typed, setTyped] = useState('');
-  const preview = useLoaded(
-    () => sendJson<DropResponse>('DELETE', `${pathOf(name)}?dryRun=true`),
-    [],
-  );
+  const path = keyspacePath(name);
+  const preview = useLoaded(() => sendJson<DropResponse>('DELETE', `${path}?dryRun=true`), []);
   const describe = ({ keys }: DropResponse) => {
     const lost = keys === undefined ? 'all its keys' : `its ${formatAmount(keys, 'key')}`;
     return notice(
@@ -199,7 +190,7 @@ export function DropDialog({
     isDangerous: true,
     isDisabled: typed !== name,
     async submit() {
-      await sendJson('DELETE', `${pathOf(name)}?${new URLSearchParams({ confirm: typed })}`);
+      await sendJson('DELETE', `${path}?${new URLSearchParams({ confirm: typed })}`);
       onChange();
       return 'Keyspace dropped';
     },

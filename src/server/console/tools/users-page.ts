@@ -193,14 +193,7 @@ function UserDialog({ user, taken, onSaved }: UserDialogProps): Child {
       user === undefined &&
         div(
           { class: 'row' },
-          field(
-            'Role',
-            dropdown(
-              Object.keys(ROLES).map((role) => [role, role]),
-              preset.role,
-              change('role'),
-            ),
-          ),
+          field('Role', dropdown(Object.keys(ROLES), preset.role, change('role'))),
           field('Keyspace', dropdown(keyspaces, preset.keyspace, change('keyspace'))),
           field(
             'Keys',

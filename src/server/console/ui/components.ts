@@ -98,15 +98,16 @@ export function field(name: string, control: Child, hint?: Child): Child {
   return label({ class: 'field' }, span(name), control, hint && small(hint));
 }
 
-/** Renders a drop-down list. `choices` are pairs of a value and its text. */
+/** Renders a drop-down list. A choice is a value, or a value and its text. */
 export function dropdown(
-  choices: readonly (readonly [value: string, text: string])[],
+  choices: readonly (string | readonly [value: string, text: string])[],
   chosen: string,
   choose: (value: string) => void,
   name?: string,
 ): Child {
   const onChange = ({ currentTarget }: Event) => choose((currentTarget as HTMLSelectElement).value);
-  const options = choices.map(([value, text]) => option({ key: value, value }, text));
+  const pairs = choices.map((choice) => (typeof choice === 'string' ? [choice, choice] : choice));
+  const options = pairs.map(([value, text]) => option({ key: value, value }, text));
   return select({ value: chosen, onChange, 'aria-label': name }, options);
 }
 

@@ -30,10 +30,14 @@ export function table<Row>(rows: readonly Row[], columns: TableProps<Row>['colum
 /** Returns a sortable column of numbers, which are counts unless `format` is given. */
 export function numberColumn<Row>(
   title: string,
-  numberOf: (row: Row) => number,
+  numberOf: (row: Row) => number | undefined,
   format: (value: number) => Child = formatCount,
 ): Column<Row> {
-  return { title, kind: 'number', cell: (row) => format(numberOf(row)), sortBy: numberOf };
+  const cell = (row: Row) => {
+    const value = numberOf(row);
+    return value === undefined ? '–' : format(value);
+  };
+  return { title, kind: 'number', cell, sortBy: (row) => numberOf(row) ?? -1 };
 }
 
 function Table<Row>({ rows, ...props }: TableProps<Row>): Child {
