@@ -5,7 +5,15 @@
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from './addressing.ts';
-import { readKeyspace, readMany, VARINT } from './field-codec.ts';
+import {
+  type Codec,
+  type Fields,
+  KEYSPACE,
+  list,
+  readKeyspace,
+  readMany,
+  VARINT,
+} from './field-codec.ts';
 
 /** Names a replica group: the slots of a keyspace that have this set of primaries. */
 export interface GroupId {
@@ -22,12 +30,22 @@ export function writeGroupId(w: ByteWriter, { keyspace, members }: GroupId): voi
 
 /** Throws BAD_BYTES. */
 export function readGroupId(r: ByteReader): GroupId {
-  const keyspace = readKeyspace(r);
+  return { keyspace: readKeyspace(r), members: readMembers(r) };
+}
+
+export const GROUP: Codec<GroupId> = { write: writeGroupId, read: readGroupId };
+/** The same encoding, for a record that extends `GroupId`. */
+export const GROUP_FIELDS: Fields<GroupId> = {
+  keyspace: KEYSPACE,
+  members: { write: list(VARINT).write, read: readMembers },
+};
+
+function readMembers(r: ByteReader): MemberIndex[] {
   const members = readMany(r, VARINT.read);
   if (members.length === 0 || members.some(isOutOfOrder)) {
     throw badBytes('the members of a replica group are missing or not in ascending order');
   }
-  return { keyspace, members };
+  return members;
 }
 
 function isOutOfOrder(member: number, index: number, members: readonly number[]): boolean {

@@ -16,7 +16,7 @@ import {
   TEXT,
   VARINT,
 } from '../field-codec.ts';
-import { type GroupId, readGroupId, writeGroupId } from '../group-id.ts';
+import { GROUP, type GroupId } from '../group-id.ts';
 import { encodePayload, type Payload } from '../payload.ts';
 import type {
   CommitRecord,
@@ -27,7 +27,6 @@ import type {
   SlotKey,
 } from './commit-messages.ts';
 
-const GROUP: Codec<GroupId> = { write: writeGroupId, read: readGroupId };
 /** Codecs that run for each key name their fields in code, which is faster than record(). */
 const KEYS = list<SlotKey>({
   write(w, { key, slot }) {

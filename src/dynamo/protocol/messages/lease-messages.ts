@@ -3,7 +3,7 @@
 
 import { BOOLEAN } from '../calls/call-codecs.ts';
 import { record, U32, VARINT } from '../field-codec.ts';
-import { type GroupId, readGroupId, writeGroupId } from '../group-id.ts';
+import { GROUP, type GroupId } from '../group-id.ts';
 
 /**
  * From this release on, a grantor revokes a lease before it expires, on which a leaseholder relies.
@@ -48,8 +48,6 @@ export function isLeaseRequest(request: { readonly kind: string }): request is L
     request.kind === 'revoke-lease'
   );
 }
-
-const GROUP = { write: writeGroupId, read: readGroupId };
 
 export const GRANT_REQUEST = record<Omit<GrantRequest, 'kind'>>({
   group: GROUP,

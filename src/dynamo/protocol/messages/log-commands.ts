@@ -8,7 +8,19 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import type { MemberIndex } from '../addressing.ts';
 import type { TransactionOutcome, WaitedKey } from '../execution.ts';
-import { oneOf, RANK, readDot, readMany, readSlot, writeDot } from '../field-codec.ts';
+import {
+  BYTES,
+  list,
+  oneOf,
+  optional,
+  RANK,
+  readDot,
+  readMany,
+  readSlot,
+  record,
+  VARINT,
+  writeDot,
+} from '../field-codec.ts';
 import { readGroupId, writeGroupId } from '../group-id.ts';
 import { encodePayload, type Payload } from '../payload.ts';
 import type {
@@ -204,6 +216,20 @@ const IS_DECLINED = 2;
 const NEW_WITH_RANGE = 2;
 const SETTLED = Promise.resolve();
 
+const NUMBERS = list(VARINT);
+const LOOKUP = optional(record<ReplyLookup>({ sender: VARINT, numbers: NUMBERS }));
+const FOUND_REPLIES = optional(
+  record<FoundReplies>({ completeMs: VARINT, members: NUMBERS, results: list(BYTES) }),
+);
+const HOME_CHECK = record<ForwardedCheck>({
+  members: NUMBERS,
+  term: VARINT,
+  epoch: VARINT,
+  ageMs: VARINT,
+  contexts: BYTES,
+  copies: BYTES,
+});
+
 /** Whether the command reads or writes in its slot, instead of concerning only a group's log. */
 export function usesKeys(command: Command): command is Exclude<Command, Barrier> {
   return command.kind === 'commit' ? command.request.kind === 'lock' : command.kind !== 'barrier';
@@ -234,7 +260,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.u8(flags | (cutoff === undefined ? 0 : HAS_CUTOFF) | (homeCheck ? HAS_HOME_CHECK : 0));
     if (home !== lastHome) w.text(home);
     if (cutoff !== undefined) w.varint(cutoff);
-    if (homeCheck !== undefined) writeCheck(w, homeCheck);
+    if (homeCheck !== undefined) HOME_CHECK.write(w, homeCheck);
     if (directKey !== undefined) w.bytes(directKey);
     lastHome = home;
     writeCommand(w, command);
@@ -256,7 +282,7 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
     const cutoff = flags & HAS_CUTOFF ? r.varint() : undefined;
     const isLarge = (flags & IS_LARGE) !== 0;
     const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
-    const homeCheck = flags & HAS_HOME_CHECK ? readCheck(r) : undefined;
+    const homeCheck = flags & HAS_HOME_CHECK ? HOME_CHECK.read(r) : undefined;
     const directKey = flags & IS_DIRECT ? r.bytes() : undefined;
     const command = readCommand(r);
     const forwarded = { stream, leftMs, termMax, home, isLarge, cutoff, attempt, command };
@@ -267,34 +293,13 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
   return commands;
 }
 
-function writeCheck(w: ByteWriter, check: ForwardedCheck): void {
-  writeNumbers(w, check.members);
-  for (const number of [check.term, check.epoch, check.ageMs]) w.varint(number);
-  w.bytes(check.contexts);
-  w.bytes(check.copies);
-}
-
-function readCheck(r: ByteReader): ForwardedCheck {
-  return {
-    members: readNumbers(r),
-    term: r.varint(),
-    epoch: r.varint(),
-    ageMs: r.varint(),
-    contexts: r.bytes(),
-    copies: r.bytes(),
-  };
-}
-
 function writeCommand(w: ByteWriter, command: Command): void {
   const ranges = command.kind === 'get' ? command.ranges : undefined;
   w.u8(COMMANDS.indexOf(ranges === undefined ? command.kind : 'get-ranges'));
   if (command.kind === 'barrier') {
     w.varint(command.epoch);
     w.varint(command.above);
-    w.u8(Number(command.lookup !== undefined));
-    if (command.lookup === undefined) return;
-    w.varint(command.lookup.sender);
-    writeNumbers(w, command.lookup.numbers);
+    LOOKUP.write(w, command.lookup);
     return;
   }
   w.u16(command.slot);
@@ -346,21 +351,12 @@ function readWait(r: ByteReader): Wait | undefined {
   };
 }
 
-function writeNumbers(w: ByteWriter, numbers: readonly number[]): void {
-  w.varint(numbers.length);
-  for (const number of numbers) w.varint(number);
-}
-
-function readNumbers(r: ByteReader): number[] {
-  return readMany(r, () => r.varint());
-}
-
 function readCommand(r: ByteReader): Command {
   const kind = oneOf(COMMANDS, r.u8(), 'command');
   if (kind === 'barrier') {
     const barrier = { kind, epoch: r.varint(), above: r.varint() };
-    if (r.u8() === 0) return barrier;
-    return { ...barrier, lookup: { sender: r.varint(), numbers: readNumbers(r) } };
+    const lookup = LOOKUP.read(r);
+    return lookup === undefined ? barrier : { ...barrier, lookup };
   }
   const slot = readSlot(r);
   if (kind === 'commit') {
@@ -427,7 +423,7 @@ function writeResult(w: ByteWriter, result: Result, receipts: Receipts): void {
       return;
     case 'passed':
       w.varint(result.position);
-      writeFoundReplies(w, result.foundReplies);
+      FOUND_REPLIES.write(w, result.foundReplies);
       return;
     case 'failed':
       w.u8(ERROR_CODES.indexOf(result.error.code));
@@ -462,7 +458,7 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
     }
     case 'passed': {
       const position = r.varint();
-      const foundReplies = readFoundReplies(r);
+      const foundReplies = FOUND_REPLIES.read(r);
       return foundReplies === undefined ? { kind, position } : { kind, position, foundReplies };
     }
     case 'failed': {
@@ -472,20 +468,6 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
     default:
       return { kind };
   }
-}
-
-function writeFoundReplies(w: ByteWriter, foundReplies: FoundReplies | undefined): void {
-  w.u8(Number(foundReplies !== undefined));
-  if (foundReplies === undefined) return;
-  w.varint(foundReplies.completeMs);
-  writeNumbers(w, foundReplies.members);
-  w.varint(foundReplies.results.length);
-  for (const results of foundReplies.results) w.bytes(results);
-}
-
-function readFoundReplies(r: ByteReader): FoundReplies | undefined {
-  if (r.u8() === 0) return undefined;
-  return { completeMs: r.varint(), members: readNumbers(r), results: readMany(r, () => r.bytes()) };
 }
 
 function writePrevious(w: ByteWriter, previous: LiveValue | undefined): void {

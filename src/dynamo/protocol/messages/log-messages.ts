@@ -1,5 +1,5 @@
-// The messages of the replicated log (leader/), with the encoding of their fields.
-// message-codec.ts encodes their kinds.
+// The messages of the replicated log (leader/). This file encodes the fields of the frequent ones.
+// message-codec.ts encodes those of the others, and all kinds.
 //
 //   log-vote      group │ term, or 0 for a pre-vote │ last position
 //   log-voted     term │ u8 trusted │ u8 granted │ leader
@@ -37,11 +37,11 @@
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MemberIndex } from '../addressing.ts';
-import { readKeyspace, readMany } from '../field-codec.ts';
+import { type Codec, readMany } from '../field-codec.ts';
 import { type GroupId, readGroupId, writeGroupId } from '../group-id.ts';
-import { COMMIT_RECORDS, INTENT_SUMMARY } from './commit-codec.ts';
+import { COMMIT_RECORDS } from './commit-codec.ts';
 import type { CommitRecord, Intent } from './commit-messages.ts';
-import { type EntryContent, readOmitted, writeOmitted } from './repeated-values.ts';
+import { type EntryContent, OMITTED_VALUES } from './repeated-values.ts';
 
 export type { GroupId };
 
@@ -235,165 +235,122 @@ export interface GroupState extends GroupId {
 const MAY_SKIP = 1;
 const HAS_CHECK = 2;
 
-export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
-  if (request.kind === 'log-state') return;
-  if (request.kind === 'log-results') {
-    w.u32(request.token);
-    return;
-  }
-  if (request.kind === 'log-fence') {
-    w.u8(request.keyspace);
+type Body<Message> = Omit<Message, 'kind'>;
+
+export const LEADER: Codec<MemberIndex | undefined> = {
+  write: (w, member) => w.varint(member === undefined ? 0 : member + 1),
+  read(r) {
+    const number = r.varint();
+    return number === 0 ? undefined : number - 1;
+  },
+};
+
+// Every batch sends the following messages. Their codecs are written out, which is faster than
+// `record()`.
+
+export const APPEND_REQUEST = {
+  write(w: ByteWriter, request: Body<AppendRequest>): void {
+    writeGroupId(w, request);
     w.varint(request.term);
-    return;
-  }
-  if (request.kind === 'log-renew') {
-    const { numbers, sender, sentMs } = request;
-    for (const number of [sentMs, sender, numbers.length].concat(numbers)) w.varint(number);
-    return;
-  }
-  writeGroupId(w, request);
-  if (request.kind === 'log-progress') return;
-  if (request.kind === 'log-inspect') {
-    w.bytes(request.key);
-    return;
-  }
-  if (request.kind === 'log-execute') {
+    w.varint(request.previous);
+    w.u8((request.maySkip ? MAY_SKIP : 0) | (request.check ? HAS_CHECK : 0));
+    w.varint(request.epoch);
+    w.varint(request.committed);
+    w.varint(request.settled);
+    w.varint(request.entries.length);
+    for (const entry of request.entries) writeEntry(w, entry);
+    if (request.check === undefined) return;
+    w.bytes(request.check.items);
+    w.varint(request.check.expiresAt);
+  },
+  read(r: ByteReader): AppendRequest {
+    const { keyspace, members } = readGroupId(r);
+    const term = r.varint();
+    const previous = r.varint();
+    const flags = r.u8();
+    return {
+      kind: 'log-append',
+      keyspace,
+      members,
+      term,
+      previous,
+      maySkip: (flags & MAY_SKIP) !== 0,
+      epoch: r.varint(),
+      committed: r.varint(),
+      settled: r.varint(),
+      entries: readMany(r, readEntry),
+      check: flags & HAS_CHECK ? { items: r.bytes(), expiresAt: r.varint() } : undefined,
+    };
+  },
+};
+
+export const APPEND_REPLY = {
+  write(w: ByteWriter, reply: Body<AppendReply>): void {
+    w.varint(reply.term);
+    w.u8(Number(reply.isTrusted));
+    w.u8(Number(reply.isMatched));
+    w.varint(reply.applied);
+  },
+  read(r: ByteReader): AppendReply {
+    const term = r.varint();
+    const isTrusted = r.u8() === 1;
+    return { kind: 'log-appended', term, isTrusted, isMatched: r.u8() === 1, applied: r.varint() };
+  },
+};
+
+export const CHECK_REQUEST = {
+  write(w: ByteWriter, request: Body<CheckRequest>): void {
+    writeGroupId(w, request);
+    w.varint(request.term);
+    w.bytes(request.items);
+  },
+  read(r: ByteReader): CheckRequest {
+    const { keyspace, members } = readGroupId(r);
+    return { kind: 'log-check', keyspace, members, term: r.varint(), items: r.bytes() };
+  },
+};
+
+export const CHECK_REPLY = {
+  write(w: ByteWriter, reply: Body<CheckReply>): void {
+    w.varint(reply.term);
+    w.u8(Number(reply.isTrusted));
+    w.varint(reply.count);
+    w.bytes(reply.newer);
+  },
+  read(r: ByteReader): CheckReply {
+    const term = r.varint();
+    const isTrusted = r.u8() === 1;
+    return { kind: 'log-checked', term, isTrusted, count: r.varint(), newer: r.bytes() };
+  },
+};
+
+export const EXECUTE_REQUEST = {
+  write(w: ByteWriter, request: Body<ExecuteRequest>): void {
+    writeGroupId(w, request);
     w.varint(request.sentMs);
     w.u8(request.hops);
     w.bytes(request.commands);
-    return;
-  }
-  w.varint(request.term);
-  if (request.kind === 'log-nominate') {
-    w.varint(request.waiterCount);
-    return;
-  }
-  if (request.kind === 'log-vote') {
-    w.varint(request.last);
-    return;
-  }
-  if (request.kind === 'log-check') {
-    w.bytes(request.items);
-    return;
-  }
-  w.varint(request.previous);
-  w.u8((request.maySkip ? MAY_SKIP : 0) | (request.check ? HAS_CHECK : 0));
-  w.varint(request.epoch);
-  w.varint(request.committed);
-  w.varint(request.settled);
-  w.varint(request.entries.length);
-  for (const entry of request.entries) writeEntry(w, entry);
-  if (request.check === undefined) return;
-  w.bytes(request.check.items);
-  w.varint(request.check.expiresAt);
-}
+  },
+  read(r: ByteReader): ExecuteRequest {
+    const { keyspace, members } = readGroupId(r);
+    const sentMs = r.varint();
+    return { kind: 'log-execute', keyspace, members, sentMs, hops: r.u8(), commands: r.bytes() };
+  },
+};
 
-export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequest {
-  if (kind === 'log-state') return { kind };
-  if (kind === 'log-results') return { kind, token: r.u32() };
-  if (kind === 'log-fence') return { kind, keyspace: readKeyspace(r), term: r.varint() };
-  if (kind === 'log-renew') {
-    return { kind, sentMs: r.varint(), sender: r.varint(), numbers: readMany(r, () => r.varint()) };
-  }
-  const { keyspace, members } = readGroupId(r);
-  if (kind === 'log-inspect') return { kind, keyspace, members, key: r.bytes() };
-  if (kind === 'log-progress') return { kind, keyspace, members };
-  if (kind === 'log-execute') {
-    return { kind, keyspace, members, sentMs: r.varint(), hops: r.u8(), commands: r.bytes() };
-  }
-  const term = r.varint();
-  if (kind === 'log-nominate') return { kind, keyspace, members, term, waiterCount: r.varint() };
-  if (kind === 'log-vote') return { kind, keyspace, members, term, last: r.varint() };
-  if (kind === 'log-check') return { kind, keyspace, members, term, items: r.bytes() };
-  const previous = r.varint();
-  const flags = r.u8();
-  return {
-    kind,
-    keyspace,
-    members,
-    term,
-    previous,
-    maySkip: (flags & MAY_SKIP) !== 0,
-    epoch: r.varint(),
-    committed: r.varint(),
-    settled: r.varint(),
-    entries: readMany(r, readEntry),
-    check: flags & HAS_CHECK ? { items: r.bytes(), expiresAt: r.varint() } : undefined,
-  };
-}
-
-export function writeLogReply(w: ByteWriter, reply: LogReply): void {
-  if (reply.kind === 'log-states') {
-    w.varint(reply.groups.length);
-    for (const group of reply.groups) {
-      writeGroupId(w, group);
-      w.varint(group.term);
-      w.varint(group.last);
-    }
-    return;
-  }
-  if (reply.kind === 'log-renewed') {
-    w.u8(Number(reply.isRenewed));
-    w.varint(reply.missing.length);
-    for (const number of reply.missing) w.varint(number);
-    return;
-  }
-  if (reply.kind === 'log-inspected') {
-    INTENT_SUMMARY.write(w, reply.intent);
-    return;
-  }
-  if (reply.kind === 'log-applied') {
-    w.varint(reply.applied);
-    w.varint(reply.skipped);
-    return;
-  }
-  w.varint(reply.term);
-  if (reply.kind === 'log-fenced') return;
-  if (reply.kind === 'log-executed') {
-    writeMember(w, reply.leader);
+export const EXECUTE_REPLY = {
+  write(w: ByteWriter, reply: Body<ExecuteReply>): void {
+    w.varint(reply.term);
+    LEADER.write(w, reply.leader);
     w.u32(reply.token);
     w.bytes(reply.results);
-    return;
-  }
-  w.u8(Number(reply.isTrusted));
-  if (reply.kind === 'log-voted') {
-    w.u8(Number(reply.isGranted));
-    writeMember(w, reply.leader);
-    return;
-  }
-  if (reply.kind === 'log-appended') {
-    w.u8(Number(reply.isMatched));
-    w.varint(reply.applied);
-    return;
-  }
-  w.varint(reply.count);
-  w.bytes(reply.newer);
-}
-
-export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
-  if (kind === 'log-states') {
-    const groups = readMany(r, () => ({ ...readGroupId(r), term: r.varint(), last: r.varint() }));
-    return { kind, groups };
-  }
-  if (kind === 'log-renewed') {
-    return { kind, isRenewed: r.u8() === 1, missing: readMany(r, () => r.varint()) };
-  }
-  if (kind === 'log-inspected') return { kind, intent: INTENT_SUMMARY.read(r) };
-  if (kind === 'log-applied') return { kind, applied: r.varint(), skipped: r.varint() };
-  const term = r.varint();
-  if (kind === 'log-fenced') return { kind, term };
-  if (kind === 'log-executed') {
-    return { kind, term, leader: readMember(r), token: r.u32(), results: r.bytes() };
-  }
-  const isTrusted = r.u8() === 1;
-  if (kind === 'log-voted') {
-    return { kind, term, isTrusted, isGranted: r.u8() === 1, leader: readMember(r) };
-  }
-  if (kind === 'log-appended') {
-    return { kind, term, isTrusted, isMatched: r.u8() === 1, applied: r.varint() };
-  }
-  return { kind, term, isTrusted, count: r.varint(), newer: r.bytes() };
-}
+  },
+  read(r: ByteReader): ExecuteReply {
+    const term = r.varint();
+    const leader = LEADER.read(r);
+    return { kind: 'log-executed', term, leader, token: r.u32(), results: r.bytes() };
+  },
+};
 
 /**
  * These are added to the epoch of an entry that has the optional parts. No real epoch is as high.
@@ -412,7 +369,7 @@ export function writeEntry(w: ByteWriter, entry: LogEntry): number {
   const itemsOffset = w.length - items.length;
   if (replies !== undefined) w.bytes(replies);
   if (records !== undefined) COMMIT_RECORDS.write(w, records);
-  if (omitted !== undefined) writeOmitted(w, omitted);
+  if (omitted !== undefined) OMITTED_VALUES.write(w, omitted);
   return itemsOffset;
 }
 
@@ -427,14 +384,5 @@ export function readEntry(r: ByteReader): LogEntry {
       : { position, epoch, items, replies: r.bytes() };
   const withRecords =
     flagged % IS_ABRIDGED < HAS_RECORDS ? entry : { ...entry, records: COMMIT_RECORDS.read(r) };
-  return flagged < IS_ABRIDGED ? withRecords : { ...withRecords, omitted: readOmitted(r) };
-}
-
-function writeMember(w: ByteWriter, member: MemberIndex | undefined): void {
-  w.varint(member === undefined ? 0 : member + 1);
-}
-
-function readMember(r: ByteReader): MemberIndex | undefined {
-  const number = r.varint();
-  return number === 0 ? undefined : number - 1;
+  return flagged < IS_ABRIDGED ? withRecords : { ...withRecords, omitted: OMITTED_VALUES.read(r) };
 }

@@ -9,6 +9,7 @@ import { EDIT_NAMES } from '../../../parts/datatypes/strings/edit.ts';
 import { readVersion, writeVersion } from '../../causality/object-format.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import { BOOLEAN } from '../calls/call-codecs.ts';
 import {
   BYTES,
   type Codec,
@@ -34,6 +35,7 @@ import {
   VARINT,
   writeDot,
 } from '../field-codec.ts';
+import { GROUP, GROUP_FIELDS } from '../group-id.ts';
 import {
   BUCKETS_BYTES,
   DIGEST_BYTES,
@@ -52,6 +54,7 @@ import {
   OBJECTS_REQUEST,
   TURN_REQUEST,
 } from './catch-up-messages.ts';
+import { INTENT_SUMMARY } from './commit-codec.ts';
 import { ACCEPTED, BALLOT } from './consensus-messages.ts';
 import {
   FEED_LIST,
@@ -75,12 +78,13 @@ import {
 } from './lease-messages.ts';
 import type { ScannedKeys } from './listing-messages.ts';
 import {
-  type LogReply,
-  type LogRequest,
-  readLogReply,
-  readLogRequest,
-  writeLogReply,
-  writeLogRequest,
+  APPEND_REPLY,
+  APPEND_REQUEST,
+  CHECK_REPLY,
+  CHECK_REQUEST,
+  EXECUTE_REPLY,
+  EXECUTE_REQUEST,
+  LEADER,
 } from './log-messages.ts';
 import type {
   CopyPosition,
@@ -362,18 +366,18 @@ const REQUESTS: Formats<Request> = {
   'coordinate-many': [42, record({ keyspace: KEYSPACE, sentMs: VARINT, items: BYTES })],
   'store-hints': [43, record({ keyspace: KEYSPACE, target: U32, items: BYTES })],
   'read-many': [44, ITEMS],
-  'log-vote': [45, logRequest('log-vote')],
-  'log-nominate': [99, logRequest('log-nominate')],
-  'log-append': [46, logRequest('log-append')],
-  'log-check': [47, logRequest('log-check')],
-  'log-execute': [48, logRequest('log-execute')],
-  'log-results': [49, logRequest('log-results')],
-  'log-state': [50, logRequest('log-state')],
-  'log-fence': [51, logRequest('log-fence')],
-  'log-renew': [56, logRequest('log-renew')],
+  'log-vote': [45, record({ ...GROUP_FIELDS, term: VARINT, last: VARINT })],
+  'log-nominate': [99, record({ ...GROUP_FIELDS, term: VARINT, waiterCount: VARINT })],
+  'log-append': [46, APPEND_REQUEST],
+  'log-check': [47, CHECK_REQUEST],
+  'log-execute': [48, EXECUTE_REQUEST],
+  'log-results': [49, record({ token: U32 })],
+  'log-state': [50, NOTHING],
+  'log-fence': [51, record({ keyspace: KEYSPACE, term: VARINT })],
+  'log-renew': [56, record({ sentMs: VARINT, sender: VARINT, numbers: list(VARINT) })],
   'read-backlog': [57, NOTHING],
-  'log-inspect': [120, logRequest('log-inspect')],
-  'log-progress': [58, logRequest('log-progress')],
+  'log-inspect': [120, record({ ...GROUP_FIELDS, key: BYTES })],
+  'log-progress': [58, GROUP],
   'request-lease': [190, GRANT_REQUEST],
   'release-lease': [191, RELEASE_REQUEST],
   'revoke-lease': [192, REVOKE_REQUEST],
@@ -506,17 +510,23 @@ const REPLIES: Formats<Reply> = {
   'changed-keys': [35, record({ keys: SLOT_KEYS })],
   'coordinated-many': [36, { write: writeCoordinatedMany, read: readCoordinatedMany }],
   'read-copies': [37, record({ entries: BYTES })],
-  'log-voted': [38, logReply('log-voted')],
+  'log-voted': [
+    38,
+    record({ term: VARINT, isTrusted: BOOLEAN, isGranted: BOOLEAN, leader: LEADER }),
+  ],
   'log-nominated': [99, NOTHING],
-  'log-appended': [39, logReply('log-appended')],
-  'log-checked': [40, logReply('log-checked')],
-  'log-executed': [41, logReply('log-executed')],
-  'log-states': [42, logReply('log-states')],
-  'log-fenced': [43, logReply('log-fenced')],
-  'log-renewed': [48, logReply('log-renewed')],
+  'log-appended': [39, APPEND_REPLY],
+  'log-checked': [40, CHECK_REPLY],
+  'log-executed': [41, EXECUTE_REPLY],
+  'log-states': [
+    42,
+    record({ groups: list(record({ ...GROUP_FIELDS, term: VARINT, last: VARINT })) }),
+  ],
+  'log-fenced': [43, record({ term: VARINT })],
+  'log-renewed': [48, record({ isRenewed: BOOLEAN, missing: list(VARINT) })],
   backlog: [49, record({ hints: VARINT, isRebuilding: FLAG })],
-  'log-inspected': [120, logReply('log-inspected')],
-  'log-applied': [50, logReply('log-applied')],
+  'log-inspected': [120, record({ intent: INTENT_SUMMARY })],
+  'log-applied': [50, record({ applied: VARINT, skipped: VARINT })],
   'lease-decided': [190, LEASE_DECISION],
   'lease-ended': [191, NOTHING],
   'feed-listed': [110, FEED_LISTED],
@@ -585,18 +595,6 @@ function messageCodec<Message extends { readonly kind: string }>(
       return message as Message;
     },
   };
-}
-
-/** The messages of the log are encoded in log-messages.ts, whose functions need their kinds. */
-function logRequest<T>(kind: LogRequest['kind']): Codec<T> {
-  return {
-    write: writeLogRequest,
-    read: (r) => readLogRequest(r, kind),
-  } as Codec<LogRequest> as never;
-}
-
-function logReply<T>(kind: LogReply['kind']): Codec<T> {
-  return { write: writeLogReply, read: (r) => readLogReply(r, kind) } as Codec<LogReply> as never;
 }
 
 // Writes, which the commands of the log contain too.

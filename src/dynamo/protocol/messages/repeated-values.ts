@@ -8,11 +8,20 @@
 //
 // Numbers without a type are varints. The offsets are those of the complete entry.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { badBytes } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
-import { readDot, readMany, readSlot, writeDot } from '../field-codec.ts';
+import {
+  BYTES,
+  type Codec,
+  list,
+  readDot,
+  record,
+  SLOT,
+  VARINT,
+  writeDot,
+} from '../field-codec.ts';
 
 export interface RepeatedValue {
   readonly slot: Slot;
@@ -110,25 +119,14 @@ function insertGaps(abridged: Buffer, gaps: readonly Gap[]): Buffer {
   return complete;
 }
 
-export function writeOmitted(w: ByteWriter, values: readonly RepeatedValue[]): void {
-  w.varint(values.length);
-  for (const { dot, itemOffset, key, length, replyOffsets, slot, time } of values) {
-    w.u16(slot);
-    w.bytes(key);
-    writeDot(w, dot);
-    for (const number of [time, length, itemOffset, replyOffsets.length]) w.varint(number);
-    for (const offset of replyOffsets) w.varint(offset);
-  }
-}
-
-export function readOmitted(r: ByteReader): RepeatedValue[] {
-  return readMany(r, () => ({
-    slot: readSlot(r),
-    key: r.bytes(),
-    dot: readDot(r),
-    time: r.varint(),
-    length: r.varint(),
-    itemOffset: r.varint(),
-    replyOffsets: readMany(r, () => r.varint()),
-  }));
-}
+export const OMITTED_VALUES = list(
+  record<RepeatedValue>({
+    slot: SLOT,
+    key: BYTES,
+    dot: { write: writeDot, read: readDot },
+    time: VARINT,
+    length: VARINT,
+    itemOffset: VARINT,
+    replyOffsets: list(VARINT) as Codec<number[]>,
+  }),
+);

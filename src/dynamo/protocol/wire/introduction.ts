@@ -6,10 +6,11 @@
 //   varint count │ member* │ u8 expects the receiver
 //   member   u32 node number │ text peer address │ u8 is up │ varint run │ varint sequence
 
-import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, NO_BYTES } from '../../../base/bytes.ts';
 import { type Address, UUID_BYTES } from '../../../base/ids.ts';
+import { BOOLEAN } from '../calls/call-codecs.ts';
 import type { DiskState } from '../disk-state.ts';
-import { readMany } from '../field-codec.ts';
+import { BYTES, converted, enumCodec, list, record, TEXT, U32, VARINT } from '../field-codec.ts';
 
 const TAG = 1;
 
@@ -50,45 +51,34 @@ export interface KnownMember {
   readonly seen: DiskState;
 }
 
+const MEMBER = record<KnownMember>({
+  number: U32,
+  peerAddress: { write: TEXT.write, read: (r) => r.text() as Address },
+  isUp: BOOLEAN,
+  seen: record({ run: VARINT, sequence: VARINT }),
+});
+const INTRODUCTION = record<Introduction>({
+  isQuestion: BOOLEAN,
+  standing: enumCodec(STANDINGS, 'standing'),
+  process: U32,
+  hasDiverged: BOOLEAN,
+  parent: converted(BYTES, {
+    encode: (uuid: Buffer | undefined) => uuid ?? NO_BYTES,
+    decode: (uuid) => (uuid.length === UUID_BYTES ? Buffer.from(uuid) : undefined),
+  }),
+  members: list(MEMBER),
+  expectsReceiver: BOOLEAN,
+});
+
 export function encodeIntroduction(introduction: Introduction): Buffer {
   const w = new ByteWriter();
   w.u8(TAG);
-  w.u8(Number(introduction.isQuestion));
-  w.u8(STANDINGS.indexOf(introduction.standing));
-  w.u32(introduction.process);
-  w.u8(Number(introduction.hasDiverged));
-  w.bytes(introduction.parent ?? Buffer.alloc(0));
-  w.varint(introduction.members.length);
-  for (const { isUp, number, peerAddress, seen } of introduction.members) {
-    w.u32(number);
-    w.text(peerAddress);
-    w.u8(Number(isUp));
-    w.varint(seen.run);
-    w.varint(seen.sequence);
-  }
-  w.u8(Number(introduction.expectsReceiver));
+  INTRODUCTION.write(w, introduction);
   return w.view();
 }
 
 /** Returns undefined for a suffix of another kind. Throws BAD_BYTES. */
 export function decodeIntroduction(suffix: Buffer): Introduction | undefined {
   const r = new ByteReader(suffix);
-  if (r.u8() !== TAG) return undefined;
-  const isQuestion = r.u8() === 1;
-  const standing = STANDINGS[r.u8()];
-  if (standing === undefined) throw badBytes('an introduction has an unknown standing');
-  const process = r.u32();
-  const hasDiverged = r.u8() === 1;
-  const uuid = r.bytes();
-  const parent = uuid.length === UUID_BYTES ? Buffer.from(uuid) : undefined;
-  const members = readMany(r, readMember);
-  const expectsReceiver = r.u8() === 1;
-  return { isQuestion, standing, process, hasDiverged, expectsReceiver, parent, members };
-}
-
-function readMember(r: ByteReader): KnownMember {
-  const number = r.u32();
-  const peerAddress = r.text() as Address;
-  const isUp = r.u8() === 1;
-  return { number, peerAddress, isUp, seen: { run: r.varint(), sequence: r.varint() } };
+  return r.u8() === TAG ? INTRODUCTION.read(r) : undefined;
 }
