@@ -256,6 +256,13 @@ export function readVersion(r: ByteReader): ObjectVersion {
   return versionOf(readAfterFormat(r, readFormat(r)));
 }
 
+/** Returns how many bytes at the start of an object are its version. Throws BAD_BYTES. */
+export function lengthOfVersion(object: Buffer): number {
+  const r = new ByteReader(object);
+  readVersion(r);
+  return r.at;
+}
+
 /** Reads only the context at the start of a version or an object. Throws BAD_BYTES. */
 export function readContext(r: ByteReader): VersionVector {
   readFormat(r);

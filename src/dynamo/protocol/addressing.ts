@@ -7,6 +7,12 @@ export interface SlotAt {
   readonly slot: Slot;
 }
 
+/** A key or a page, in a keyspace that is named elsewhere. */
+export interface SlotKey {
+  readonly slot: Slot;
+  readonly key: Buffer;
+}
+
 /** A key with its slot, so that the key is hashed once per request. */
 export interface KeyAt extends SlotAt {
   readonly key: Buffer;

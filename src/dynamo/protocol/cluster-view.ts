@@ -4,8 +4,8 @@
 
 import type { KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
 import type { SlotSet, SlotSpan } from '../../base/slot-set.ts';
-import type { MemberIndex } from './addressing.ts';
-import type { Keyspace } from './keyspace.ts';
+import type { MemberIndex, SlotAt } from './addressing.ts';
+import { type Keyspace, keyspaceAt } from './keyspace.ts';
 
 export interface ClusterView {
   readonly self: MemberIndex;
@@ -210,4 +210,12 @@ export function listNeighbours(
     if (each === member || view.dataCenterOf(each) !== dataCenter) return false;
     return view.isAlive(each) && !view.rejectsWrites(each) && !view.isRebuilding(each);
   });
+}
+
+/** Like `view.keyspace()`, but returns undefined for a number that the topology does not have. */
+export function findKeyspaceOf(
+  view: ClusterView,
+  { keyspace, slot }: SlotAt,
+): Keyspace | undefined {
+  return keyspaceAt(view.keyspaces, keyspace) && view.keyspace(keyspace, slot);
 }

@@ -26,6 +26,10 @@ export function digestOfSlot(engine: Pick<Engine, 'digests'>, { keyspace, slot }
   return { high: words[2 * slot] as number, low: words[2 * slot + 1] as number };
 }
 
+export function isEmptySlot(engine: Pick<Engine, 'digests'>, at: SlotAt): boolean {
+  return isSameDigest(digestOfSlot(engine, at), EMPTY_DIGEST);
+}
+
 export function isSameDigest(one: Digest, other: Digest): boolean {
   return one.high === other.high && one.low === other.low;
 }

@@ -140,13 +140,9 @@ export class LeaderClocks {
   }
 
   #read(member: MemberIndex, onUnanswered?: () => void): Promise<void> {
-    const pending = this.#pendingReads.get(member);
-    if (pending !== undefined) return pending;
-    const reading = this.#requestReading(member, onUnanswered).finally(() =>
-      this.#pendingReads.delete(member),
+    return this.#pendingReads.getOrInsertComputed(member, () =>
+      this.#requestReading(member, onUnanswered).finally(() => this.#pendingReads.delete(member)),
     );
-    this.#pendingReads.set(member, reading);
-    return reading;
   }
 
   async #requestReading(member: MemberIndex, onUnanswered?: () => void): Promise<void> {

@@ -14,6 +14,7 @@ import type { Slot } from '../../base/ids.ts';
 import type { CollectionId } from '../../parts/datatypes/envelope.ts';
 import type { PageNumber } from '../../parts/datatypes/tree/pages.ts';
 import { slotOf } from '../ring/slot.ts';
+import type { SlotKey } from './addressing.ts';
 import { hashWords } from './key-digest.ts';
 
 /** The number of the page that names the collection's key (leader/pages/anchor.ts). */
@@ -54,11 +55,6 @@ export function writePageKey(key: Buffer, { slot, id, page }: PageAt): Buffer {
   key.writeUInt32BE(id % 2 ** 32, ID_AT + 3);
   key.writeUIntBE(page, NUMBER_AT, NUMBER_BYTES);
   return key;
-}
-
-interface SlotKey {
-  readonly slot: Slot;
-  readonly key: Buffer;
 }
 
 /** Returns the page that a stored key names, or undefined for a client's key. */

@@ -138,10 +138,19 @@ export function isMetBy(
   members: readonly MemberIndex[],
   locations: MemberLocations,
 ): boolean {
-  const count = (clause: Clause) => {
-    return members.filter((member) => countsTowardClause(clause, locations, member)).length;
-  };
-  return need.every((clause) => isMet(clause, count));
+  const count = (clause: Clause) => countInClause(locations, members, clause);
+  for (const clause of need) if (!isMet(clause, count)) return false;
+  return true;
+}
+
+export function countInClause(
+  locations: MemberLocations,
+  members: readonly MemberIndex[],
+  clause: Clause,
+): number {
+  let count = 0;
+  for (const member of members) if (countsTowardClause(clause, locations, member)) count += 1;
+  return count;
 }
 
 /** Returns the clauses that together replace a clause with `orMajority`. */

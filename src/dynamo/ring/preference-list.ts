@@ -169,5 +169,7 @@ export function nameGroup(members: readonly number[]): string {
 }
 
 export function haveSameMembers(one: readonly number[], other: readonly number[]): boolean {
-  return one.length === other.length && one.every((member) => other.includes(member));
+  if (one.length !== other.length) return false;
+  for (const member of one) if (!other.includes(member)) return false;
+  return true;
 }

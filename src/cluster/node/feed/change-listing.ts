@@ -5,11 +5,10 @@ import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { FEED_PREFIXES_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { mergeVectors, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
-import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { MemberIndex, SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import type {
   ListedChanges,
   ScanPosition,
-  SlotKey,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import { mergeChanges } from '../../keyspace/slot-reads/merged-changes.ts';
 import type { Cursor, Pass } from './cursor.ts';

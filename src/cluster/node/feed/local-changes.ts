@@ -3,11 +3,11 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import { scanClientKeys } from '../../../dynamo/local-data/client-keys.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import type {
   ChangeRange,
   ListedKeys,
   ScanPosition,
-  SlotKey,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import type { BaseContext } from '../../../dynamo/replication/replica/base-context.ts';

@@ -4,6 +4,7 @@
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { readVersion, writeVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
+import type { SlotKey } from '../addressing.ts';
 import {
   BYTES,
   enumCodec,
@@ -16,7 +17,6 @@ import {
   U32,
   VARINT,
 } from '../field-codec.ts';
-import type { SlotKey } from './purge-messages.ts';
 
 export const CATCH_UP_RELEASE = 7;
 

@@ -3,6 +3,7 @@
 // A value with an optional field has its own index after all kinds, and that field comes last.
 
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import type { SlotKey } from '../addressing.ts';
 import {
   BYTES,
   type Codec,
@@ -24,7 +25,6 @@ import type {
   CommitRequest,
   LockedKey,
   LockReply,
-  SlotKey,
 } from './commit-messages.ts';
 
 /** Codecs that run for each key name their fields in code, which is faster than record(). */

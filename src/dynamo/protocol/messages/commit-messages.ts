@@ -1,8 +1,10 @@
 // The requests and log records of transactions across replica groups (commit/). A request is a
 // command for the leader of a group (log-commands.ts). commit-codec.ts has the encodings.
 
-import type { Slot } from '../../../base/ids.ts';
+import type { SlotKey } from '../addressing.ts';
 import type { GroupId } from '../group-id.ts';
+
+export type { SlotKey };
 
 /** Names one attempt of a transaction, and is never used again. */
 export type TransactionId = string;
@@ -17,12 +19,6 @@ export type Grant = string;
  * A leader takes the locks from a transaction that is neither prepared nor renewed in this time.
  */
 export const LOCK_LEASE_MS = 2_000;
-
-/** A key or a page. */
-export interface SlotKey {
-  readonly slot: Slot;
-  readonly key: Buffer;
-}
 
 /** Locks and reads keys. Without keys, it only renews the lease of the earlier locks. */
 export interface LockRequest {

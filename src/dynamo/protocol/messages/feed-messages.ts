@@ -4,6 +4,7 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { SlotSpan } from '../../../base/slot-set.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import type { SlotKey } from '../addressing.ts';
 import type { DiskState } from '../disk-state.ts';
 import {
   BYTES,
@@ -29,11 +30,6 @@ export type FeedReply = ListedChanges | States | StoredStates | SharedProgress |
 
 export function isFeedRequest(request: { readonly kind: string }): request is FeedRequest {
   return request.kind.startsWith('feed-');
-}
-
-export interface SlotKey {
-  readonly slot: Slot;
-  readonly key: Buffer;
 }
 
 /** A place in the order of slots and keys: the start of a slot, or the place after a key. */

@@ -4,6 +4,7 @@
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import type { SlotKey } from '../addressing.ts';
 
 export type PurgeRequest = OpenPurgeRequest | RaiseWatermarksRequest | BaselineRequest;
 export type BaselineRequest = BaselineSlotsRequest | BaselineKeysRequest;
@@ -84,11 +85,6 @@ export interface BaselineKeysRequest {
 export interface SlotWatermark {
   readonly slot: Slot;
   readonly watermark: VersionVector;
-}
-
-export interface SlotKey {
-  readonly slot: Slot;
-  readonly key: Buffer;
 }
 
 export interface BaselineDigests {

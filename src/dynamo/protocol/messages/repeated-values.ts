@@ -12,16 +12,7 @@ import { badBytes } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
-import {
-  BYTES,
-  type Codec,
-  list,
-  readDot,
-  record,
-  SLOT,
-  VARINT,
-  writeDot,
-} from '../field-codec.ts';
+import { BYTES, list, readDot, readMany, record, SLOT, VARINT, writeDot } from '../field-codec.ts';
 
 export interface RepeatedValue {
   readonly slot: Slot;
@@ -127,6 +118,6 @@ export const OMITTED_VALUES = list(
     time: VARINT,
     length: VARINT,
     itemOffset: VARINT,
-    replyOffsets: list(VARINT) as Codec<number[]>,
+    replyOffsets: { write: list(VARINT).write, read: (r) => readMany(r, VARINT.read) },
   }),
 );

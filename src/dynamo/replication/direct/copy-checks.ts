@@ -3,12 +3,12 @@
 // batch of reads (fast-path/reads/get-batch.ts), for which no reply has to be prepared.
 
 import { KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
+import { lengthOfVersion } from '../../causality/object-format.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/messages/batch-items.ts';
 import type { ItemsRequest, Request } from '../../protocol/messages/messages.ts';
 import type { PeerResponse } from '../../protocol/peers.ts';
 import { type Clause, countsTowardClause } from '../../protocol/quorum-requirement.ts';
-import { lengthOfVersion } from '../fast-path/reads/read-responder.ts';
 import { mayVouchFor } from '../fast-path/reads/vouching.ts';
 import type { Hedger } from '../quorum/hedger.ts';
 import type { LocatedKey } from '../quorum/located-key.ts';

@@ -91,9 +91,7 @@ export class BatchScheduler {
   }
 
   windowOf(keyspace: KeyspaceNumber): SendWindow {
-    const window = this.#windows.get(keyspace) ?? new SendWindow();
-    this.#windows.set(keyspace, window);
-    return window;
+    return this.#windows.getOrInsertComputed(keyspace, () => new SendWindow());
   }
 
   /** Records that a batch of `count` reads has finished, which makes room for the next batches. */

@@ -176,10 +176,9 @@ export class ForwardedBatch implements OrderedBatch {
         continue;
       }
       const retry = this.#prepareRetry(request, reader);
-      const bySlot = lastRetries.get(request.replies) ?? new Map<Slot, Promise<void>>();
+      const bySlot = lastRetries.getOrInsert(request.replies, new Map());
       const { slot } = reader.key;
       bySlot.set(slot, bySlot.get(slot)?.then(retry) ?? retry());
-      lastRetries.set(request.replies, bySlot);
     }
   }
 

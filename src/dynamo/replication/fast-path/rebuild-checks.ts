@@ -75,8 +75,9 @@ export class RebuildChecks {
   };
 
   #checkFor(member: MemberIndex): PeerCheck {
-    const check = this.#checks.get(member) ?? { items: BatchItems.take(), indexes: [] };
-    this.#checks.set(member, check);
-    return check;
+    return this.#checks.getOrInsertComputed(member, () => ({
+      items: BatchItems.take(),
+      indexes: [],
+    }));
   }
 }

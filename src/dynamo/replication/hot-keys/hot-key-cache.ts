@@ -9,7 +9,7 @@
 // displaces only those of far less popular keys, so equally popular keys do not keep displacing
 // each other.
 
-import type { ByteSpan } from '../../../base/bytes.ts';
+import { type ByteSpan, copyUnpooled } from '../../../base/bytes.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import type { BaseContext } from '../replica/base-context.ts';
@@ -60,7 +60,7 @@ export class HotKey {
   parts: KeptParts | undefined;
 
   constructor(key: KeySpan) {
-    this.key.of({ keyspace: key.keyspace, slot: key.slot, key: copyUnpooled(key) });
+    this.key.of({ keyspace: key.keyspace, slot: key.slot, key: copyUnpooled(key.view()) });
   }
 }
 
@@ -109,7 +109,8 @@ export class HotKeyCache {
     // The complete copy of a paged string replaces its mere head (strings/paged-copy.ts).
     if (copy && hasVersion(object, copy.version) && object.length <= copy.object.length) return;
     this.dropCopy(hot);
-    if (this.makeRoom(hot, object.length)) this.adopt(hot, copyUnpooled(object), versionLength);
+    if (!this.makeRoom(hot, object.length)) return;
+    this.adopt(hot, copyUnpooled(object.view()), versionLength);
   }
 
   /** Like keep(), after makeRoom(), for bytes that have their own memory and never change. */
@@ -129,9 +130,7 @@ export class HotKeyCache {
   ): void {
     const bytes = part.bytes.length + PART_OVERHEAD_BYTES;
     if (hot.parts !== parts || parts.byName.has(part.name) || !this.makeRoom(hot, bytes)) return;
-    const copy = Buffer.allocUnsafeSlow(part.bytes.length);
-    copy.set(part.bytes);
-    parts.byName.set(part.name, copy);
+    parts.byName.set(part.name, copyUnpooled(part.bytes));
     parts.bytes += bytes;
     if (typeof part.name === 'string') parts.replyCount += 1;
     this.#copyBytes += bytes;
@@ -219,11 +218,4 @@ function hashAddress(key: KeySpan): number {
 function isSameKey(kept: KeySpan, key: KeySpan): boolean {
   if (kept.keyspace !== key.keyspace || kept.slot !== key.slot) return false;
   return kept.length === key.length && key.startsWith(kept.bytes);
-}
-
-/** A buffer from the pool of Node.js would keep the memory of its neighbors alive. */
-function copyUnpooled(span: ByteSpan): Buffer {
-  const bytes = Buffer.allocUnsafeSlow(span.length);
-  span.copyTo(bytes, 0);
-  return bytes;
 }

@@ -1,10 +1,10 @@
 // Keeps the large values of hot keys in memory on their replicas. Otherwise each read would copy
 // such a value out of the memtable, or read and verify it in a value file, which has no cache.
 
-import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
+import { ByteSpan } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
-import { readVersion } from '../../causality/object-format.ts';
+import { lengthOfVersion } from '../../causality/object-format.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import { PagedCopy } from '../strings/paged-copy.ts';
@@ -73,9 +73,7 @@ export class LargeCopies {
       if (stored === undefined) return;
       const object = new ByteSpan();
       object.pointAt(stored.value);
-      const reader = new ByteReader(stored.value);
-      readVersion(reader);
-      hotKeys.keep(hot, object, reader.at);
+      hotKeys.keep(hot, object, lengthOfVersion(stored.value));
     } catch (error) {
       // The reads of the key meet the same error, and turn to other replicas or report it.
       if (!(error instanceof KvorumError)) throw error;

@@ -50,7 +50,7 @@ const SLOW_FACTOR = 4;
 
 export class Hedger {
   readonly counters: HedgeCounters;
-  readonly times: ResponseTimes;
+  readonly times = new ResponseTimes();
   readonly #view: ClusterView;
   readonly #clock: Clock;
   readonly #budget = new HedgeBudget();
@@ -62,7 +62,6 @@ export class Hedger {
     this.counters = counters;
     this.#view = view;
     this.#clock = clock;
-    this.times = new ResponseTimes([]);
     this.extend();
   }
 

@@ -8,6 +8,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   type Clause,
   countAlive,
+  countInClause,
   countsTowardClause,
   defaultRequirement,
   type Progress,
@@ -83,7 +84,7 @@ function countAvailable(view: ClusterView, located: LocatedKey, clause: Clause):
   const { dataCenter } = clause;
   const { copies } = keyspace;
   const alive = countAlive(view, replicas, clause);
-  const maximum = replicas.filter((member) => countsTowardClause(clause, view, member)).length;
+  const maximum = countInClause(view, replicas, clause);
   if (alive === maximum) return alive;
   if (dataCenter === undefined && copies !== undefined) {
     const each = Object.keys(copies).map((name) => ({ ...clause, dataCenter: name }));

@@ -28,6 +28,7 @@ import type { Request } from '../../protocol/messages/messages.ts';
 import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import {
   type Clause,
+  countInClause,
   countsTowardClause,
   findRemoteClause,
   mayCountRebuilding,
@@ -484,10 +485,7 @@ class VersionCollector extends ResponseCollector {
   }
 
   #outstandingIn(clause: Clause): number {
-    let count = 0;
-    for (const member of this.outstanding)
-      if (countsTowardClause(clause, this.context.view, member)) count += 1;
-    return count;
+    return countInClause(this.context.view, this.outstanding, clause);
   }
 
   #contact(count: number, dataCenter: string | undefined): void {

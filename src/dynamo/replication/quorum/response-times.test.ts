@@ -32,7 +32,7 @@ function many(count: number, ms: number): number[] {
 
 for (const [what, tookMs, isLate] of RESPONSE_CASES) {
   test(`a member that responds ${what} is ${isLate ? '' : 'not '}avoided`, () => {
-    const times = new ResponseTimes(['here', 'here']);
+    const times = timesOfTwoMembers();
     for (const ms of many(50, 1)) times.recordResponse(QUICK, ms, false);
     for (const ms of tookMs) times.recordResponse(OTHER, ms, false);
     assert.equal(times.isLate(OTHER, 0), isLate);
@@ -41,7 +41,7 @@ for (const [what, tookMs, isLate] of RESPONSE_CASES) {
 }
 
 test('if all members are slow, reads avoid none of them', () => {
-  const times = new ResponseTimes(['here', 'here']);
+  const times = timesOfTwoMembers();
   for (const ms of many(50, 400)) {
     times.recordResponse(QUICK, ms, false);
     times.recordResponse(OTHER, ms + 100, false);
@@ -51,7 +51,7 @@ test('if all members are slow, reads avoid none of them', () => {
 });
 
 test('reads avoid a silent member until it responds or no request is pending', () => {
-  const times = new ResponseTimes(['here', 'here']);
+  const times = timesOfTwoMembers();
   times.recordRequest(OTHER, 1_000);
   times.recordRequest(OTHER, 1_040);
   assert.equal(times.isLate(OTHER, 1_050), false);
@@ -64,14 +64,14 @@ test('reads avoid a silent member until it responds or no request is pending', (
 });
 
 test('a member that reads avoid is probed ten times a second', () => {
-  const times = new ResponseTimes(['here', 'here']);
+  const times = timesOfTwoMembers();
   let probes = 0;
   for (let nowMs = 0; nowMs < 1_000; nowMs++) if (times.maybeProbe(OTHER, nowMs)) probes += 1;
   assert.equal(probes, 10);
 });
 
 test('a replica that turns slow does not delay later hedges', () => {
-  const times = new ResponseTimes(['here', 'here']);
+  const times = timesOfTwoMembers();
   for (const ms of many(512, 2)) times.recordResponse(OTHER, ms, false);
   const before = times.hedgeAfterMs(OTHER);
   for (const ms of many(25, 900)) times.recordResponse(OTHER, ms, true);
@@ -155,3 +155,10 @@ test('old samples decay within three windows, whether latency rises or falls', (
     assert.ok(found >= ms && found <= ms * 1.25, `${found} after ${ms}`);
   }
 });
+
+function timesOfTwoMembers(): ResponseTimes {
+  const times = new ResponseTimes();
+  times.add('here');
+  times.add('here');
+  return times;
+}

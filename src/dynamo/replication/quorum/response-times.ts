@@ -46,11 +46,6 @@ interface MemberTimes {
 export class ResponseTimes {
   readonly #times: MemberTimes[] = [];
 
-  /** `dataCenters` lists the data center of each member. */
-  constructor(dataCenters: readonly string[]) {
-    for (const dataCenter of dataCenters) this.add(dataCenter);
-  }
-
   /** Adds a member in this data center at the end of the list. */
   add(dataCenter: string): void {
     this.#times.push({

@@ -10,11 +10,11 @@
 
 import { majority } from '../../protocol/consistency-level.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import { type QuorumRequirement, totalOf } from '../../protocol/quorum-requirement.ts';
 
 /** Whether a read meets every majority. Any other read may be stale, and follows no rule here. */
 export function isMajorityRead({ n }: Pick<Keyspace, 'n'>, need: QuorumRequirement): boolean {
-  return need.reduce((sum, { needed }) => sum + needed, 0) + majority(n) > n;
+  return totalOf(need) + majority(n) > n;
 }
 
 /** What a replica knows about its copy of a key. */

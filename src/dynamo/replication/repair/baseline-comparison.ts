@@ -18,10 +18,10 @@
 import { logIfBug, sleep } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { mayHavePages } from '../../local-data/page-counts.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { MemberIndex, SlotKey } from '../../protocol/addressing.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { BaselineRequest, SlotKey } from '../../protocol/messages/purge-messages.ts';
+import type { BaselineRequest } from '../../protocol/messages/purge-messages.ts';
 import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DigestBaselines } from './digest-baselines.ts';

@@ -46,7 +46,7 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import { ignoreCorruption, type KnownDamage } from '../../../parts/storage/engine.ts';
 import type { Change, Digest } from '../../../parts/storage/engine-key.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
-import { digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
+import { digestOfSlot, isEmptySlot, isSameDigest } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { HINTS_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -335,12 +335,11 @@ export class CorruptionRepairer {
    * hints.
    */
   #unneededSlots(keyspace: Keyspace): Slot[] {
-    const { hints, replica, view } = this.#context;
+    const { engine, hints, replica, view } = this.#context;
     const lockedSlots = replica.writtenSlots.lockedSlots(keyspace.number);
     return this.#corruptSlots(keyspace).filter((slot) => {
       if (lockedSlots.has(slot)) return false;
-      if (isSameDigest(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST))
-        return true;
+      if (isEmptySlot(engine, { keyspace: keyspace.number, slot })) return true;
       return hints.isEmpty && !view.replicas(keyspace, slot).includes(view.self);
     });
   }
@@ -349,8 +348,10 @@ export class CorruptionRepairer {
    * Whether the copy still has the digest that was checked, and no write to the slot is running.
    */
   #isUnchanged({ number: keyspace }: Keyspace, slot: Slot, copy: Digest | undefined): boolean {
-    if (copy === undefined || !isSameDigest(copy, this.#digestOf({ keyspace, slot }))) return false;
-    return !this.#context.replica.writtenSlots.lockedSlots(keyspace).has(slot);
+    const { engine, replica } = this.#context;
+    const digest = digestOfSlot(engine, { keyspace, slot });
+    if (copy === undefined || !isSameDigest(copy, digest)) return false;
+    return !replica.writtenSlots.lockedSlots(keyspace).has(slot);
   }
 
   #dropToRebuild(keyspace: Keyspace, slots: readonly Slot[]): void {
@@ -358,10 +359,6 @@ export class CorruptionRepairer {
     this.#context.rebuild.begin(keyspace, slots);
     dropSlots(this.#context, this.#purges, keyspace, slots, 'damage');
     this.counters.slotsDropped += slots.length;
-  }
-
-  #digestOf(at: SlotAt): Digest {
-    return digestOfSlot(this.#context.engine, at);
   }
 
   /** Rewrites the node's metadata records (watermarks, dead slots, rebuild state) from memory. */
@@ -408,15 +405,12 @@ export class CorruptionRepairer {
    * Returns the slots that this node does not replicate but has data for, or is about to write to.
    */
   #slotsHeldForOtherNodes(keyspace: Keyspace): Slot[] {
-    const { replica, view } = this.#context;
+    const { engine, replica, view } = this.#context;
     const lockedSlots = replica.writtenSlots.lockedSlots(keyspace.number);
     const slots: Slot[] = [];
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       if (view.replicas(keyspace, slot).includes(view.self)) continue;
-      const isEmpty = isSameDigest(
-        this.#digestOf({ keyspace: keyspace.number, slot }),
-        EMPTY_DIGEST,
-      );
+      const isEmpty = isEmptySlot(engine, { keyspace: keyspace.number, slot });
       if (!isEmpty || lockedSlots.has(slot)) slots.push(slot);
     }
     return slots;
@@ -438,7 +432,7 @@ export function dropSlots(
     purges.leave({ keyspace, slot });
     // Dropping an empty copy loses nothing, and the copy is not rebuilt. Keep its watermark, which
     // may be the only trace of a delete that this node acknowledged.
-    const isEmpty = isSameDigest(digestOfSlot(engine, { keyspace, slot }), EMPTY_DIGEST);
+    const isEmpty = isEmptySlot(engine, { keyspace, slot });
     if (source === 'release' || !isEmpty) watermarks.lower({ keyspace, slot });
   }
   if (slots.length === 0) return;

@@ -14,7 +14,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ChangeView } from '../../../parts/storage/engine.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import type { KeyAt, SlotKey } from '../../protocol/addressing.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
@@ -22,7 +22,6 @@ import type {
   BaselineKeysRequest,
   BaselineRequest,
   BaselineSlotsRequest,
-  SlotKey,
 } from '../../protocol/messages/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 

@@ -6,14 +6,12 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import { descends } from '../../causality/version-vector.ts';
-import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import type { MemberIndex, SlotAt, SlotKey } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { KeyVersion } from '../../protocol/messages/messages.ts';
-import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { ALL_BUCKETS, nameOf } from './key-fingerprints.ts';
-import { compareRanges } from './key-ranges.ts';
 
 /** Returns recent keys of the slot in which the member differs from a third replica. */
 export async function findDisputedKeys(
@@ -62,7 +60,7 @@ async function listChanges(
   const whole = { slot, after: undefined, last: undefined, buckets: ALL_BUCKETS };
   const ranges = [{ ...whole, fingerprints: Buffer.alloc(0), changedSince }];
   const request = { kind: 'compare-changes', keyspace, salt: 0, ranges } as const;
-  const response = await compareRanges(context, member, request);
+  const response = await callPeer(context.peers, member, request, context.requestMs);
   const keys = response.kind === 'ranges' ? (response.ranges[0]?.keys ?? []) : [];
   return new Map(keys.map((each) => [nameOf(each), each]));
 }

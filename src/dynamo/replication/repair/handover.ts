@@ -30,6 +30,7 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Watermarks } from '../../protocol/messages/messages.ts';
 import { callPeer } from '../../protocol/peers.ts';
+import { haveSameMembers } from '../../ring/preference-list.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ComparedSlots } from './shared-slots.ts';
 
@@ -67,8 +68,7 @@ function sidesOf(
   const otherSide = view.otherSide(keyspace, slot);
   if (otherSide === undefined) return NO_SIDES;
   const others = otherSide.primaries;
-  const areSame =
-    others.length === reading.length && others.every((member) => reading.includes(member));
+  const areSame = haveSameMembers(others, reading);
   if (areSame && haveSameLevels(otherSide.keyspace, keyspace)) return NO_SIDES;
   return view.isFilling(keyspace, slot)
     ? { receivers: others, sources: reading }

@@ -14,10 +14,9 @@
 
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Slot } from '../../../base/ids.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
-import { digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
+import type { MemberIndex, SlotKey } from '../../protocol/addressing.ts';
+import { isEmptySlot } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { SyncPoint } from '../../protocol/messages/range-messages.ts';
 import { callPeer } from '../../protocol/peers.ts';
 import { BaselineComparison, type BaselineDependencies } from './baseline-comparison.ts';
@@ -99,9 +98,7 @@ export class IncrementalRepair {
     const points: KnownPoints = { latest: new Map(), earliest: new Map() };
     // All keys of a slot that is empty here differ, whenever they were written.
     const used = slots
-      .filter(
-        (slot) => !isSameDigest(digestOfSlot(engine, { keyspace: number, slot }), EMPTY_DIGEST),
-      )
+      .filter((slot) => !isEmptySlot(engine, { keyspace: number, slot }))
       .sort((a, b) => a - b);
     if (used.length === 0) return points;
     const from = view.nodeNumber(view.self);

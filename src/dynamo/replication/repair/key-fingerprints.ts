@@ -168,7 +168,7 @@ export function xor(a: Digest, b: Digest): Digest {
   return { high: a.high ^ b.high, low: a.low ^ b.low };
 }
 
-export function nameOf({ key }: KeyVersion): string {
+export function nameOf({ key }: Pick<KeyVersion, 'key'>): string {
   return key.toString('latin1');
 }
 

@@ -11,7 +11,6 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   ChangedRangesRequest,
@@ -22,7 +21,6 @@ import type {
   RangesRequest,
 } from '../../protocol/messages/range-messages.ts';
 import { hashOfPage, isPage } from '../../protocol/page-keys.ts';
-import { callPeer, type PeerResponse } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import {
   ALL_BUCKETS,
@@ -148,14 +146,4 @@ export async function respondToRanges(
   }
   const isRebuilding = requested.some(({ slot }) => rebuild.isRebuilding({ keyspace, slot }));
   return { kind: 'ranges', ranges, isRebuilding: isRebuilding || hasDroppedMarks };
-}
-
-/** Has the member compare the ranges with its keys. Never rejects. */
-export function compareRanges(
-  context: ReplicationContext,
-  member: MemberIndex,
-  request: RangesRequest | ChangedRangesRequest,
-): Promise<PeerResponse> {
-  const { peers, requestMs } = context;
-  return callPeer(peers, member, request, requestMs);
 }

@@ -12,7 +12,7 @@ import { digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-dig
 import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { ALL_BUCKETS, xor } from './key-fingerprints.ts';
-import { compareRanges, isUpTo } from './key-ranges.ts';
+import { isUpTo } from './key-ranges.ts';
 
 const NO_FINGERPRINTS = Buffer.alloc(0);
 /** Each pass sends the keys that were written during the previous pass, and so is shorter. */
@@ -122,6 +122,7 @@ export class RemoteCopy {
 
   /** Advances to the range of the key, or to the last range. Returns false if a request fails. */
   async listUpTo(key: Buffer | undefined): Promise<boolean> {
+    const { peers, requestMs } = this.#context;
     const { keyspace, slot } = this.#at;
     while (!this.#isAtEnd) {
       const after = this.#stoppedAt;
@@ -130,7 +131,7 @@ export class RemoteCopy {
         { slot, after, last: undefined, buckets: ALL_BUCKETS, fingerprints: NO_FINGERPRINTS },
       ];
       const request = { kind: 'compare-ranges', keyspace, salt: 0, ranges } as const;
-      const response = await compareRanges(this.#context, this.#member, request);
+      const response = await callPeer(peers, this.#member, request, requestMs);
       if (response.kind !== 'ranges' || response.ranges[0] === undefined) return false;
       const { digest, keys, stoppedAt } = response.ranges[0];
       this.digest = xor(this.digest, digest);

@@ -15,10 +15,9 @@ import { ignoreCorruption } from '../../../parts/storage/engine.ts';
 import { PacedWindow } from '../../admission/paced-window.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
-import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import type { MemberIndex, SlotAt, SlotKey } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { ComparedRange, KeyRange, SyncPoint } from '../../protocol/messages/range-messages.ts';
 import { callPeer } from '../../protocol/peers.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -33,7 +32,7 @@ import {
   keysInBuckets,
   nameOf,
 } from './key-fingerprints.ts';
-import { compareRanges, groupsOf, isUpTo, REQUESTER_PORTIONS, readRange } from './key-ranges.ts';
+import { groupsOf, isUpTo, REQUESTER_PORTIONS, readRange } from './key-ranges.ts';
 import { isAcrossLink } from './link-copies.ts';
 import {
   type ExchangeCounters,
@@ -186,6 +185,7 @@ export class SlotRepair {
    * response reveals.
    */
   async #compareNext(task: Task): Promise<void> {
+    const { peers, requestMs } = this.#context;
     const { changes, member, keyspace, queue } = task;
     const requested = await this.#dequeue(task);
     if (requested.length === 0) return;
@@ -197,7 +197,7 @@ export class SlotRepair {
     });
     const kind = changes === undefined ? 'compare-ranges' : 'compare-changes';
     const request = { kind, keyspace: keyspace.number, salt, ranges } as const;
-    const response = await compareRanges(this.#context, member, request);
+    const response = await callPeer(peers, member, request, requestMs);
     if (response.kind !== 'ranges' || response.ranges.length === 0) {
       queue.unshift(...requested);
       // A rejection applies only to the first part, because the peer did not examine the later

@@ -18,7 +18,7 @@ import type { SlotAt } from '../../protocol/addressing.ts';
 import { digestOf, digestOfSlot, EMPTY_DIGEST, isSameDigest } from '../../protocol/key-digest.ts';
 import { END_OF_PAGES, isPage, pageKey } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { xor } from './key-fingerprints.ts';
+import { nameOf, xor } from './key-fingerprints.ts';
 import { isUpTo } from './key-ranges.ts';
 import type { RemoteCopy } from './restorable-slot.ts';
 
@@ -205,8 +205,4 @@ export class SlotSurvey {
 
 function versionOf({ value }: Entry): ObjectVersion {
   return readVersion(new ByteReader(value));
-}
-
-function nameOf({ key }: Entry): string {
-  return key.toString('latin1');
 }

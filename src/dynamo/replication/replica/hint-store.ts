@@ -300,8 +300,7 @@ export class HintStore {
 function count(all: Map<number, PendingHints>, { target, at, sinceMs }: Hint, clock: Clock): void {
   // Only the wall clock can tell the age of a hint from before a restart.
   const monotonicSinceMs = clock.monotonicMs() - Math.max(0, clock.wallMs() - sinceMs);
-  const pending = all.get(target) ?? { count: 0, bytes: 0, sinceMs, monotonicSinceMs };
-  all.set(target, pending);
+  const pending = all.getOrInsert(target, { count: 0, bytes: 0, sinceMs, monotonicSinceMs });
   pending.count += 1;
   pending.bytes += hintBytes(at);
   pending.sinceMs = Math.min(pending.sinceMs, sinceMs);

@@ -12,9 +12,8 @@ export class KeyListeners {
   /** Adds a listener, which must not use the replica. Returns the function that removes it. */
   add(at: KeyAt, listener: () => void): () => void {
     const name = nameOf(at, at.key);
-    const byName = this.#bySlot.get(at.slot) ?? new Map<string, Set<() => void>>();
-    const listeners = byName.get(name) ?? new Set();
-    this.#bySlot.set(at.slot, byName.set(name, listeners.add(listener)));
+    const byName = this.#bySlot.getOrInsert(at.slot, new Map());
+    const listeners = byName.getOrInsert(name, new Set()).add(listener);
     return () => {
       listeners.delete(listener);
       if (listeners.size === 0) byName.delete(name);

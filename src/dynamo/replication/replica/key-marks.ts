@@ -36,7 +36,7 @@ import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { MarkedIntent, TransactionId } from '../../protocol/messages/commit-messages.ts';
 import type { GroupId, LogEntry } from '../../protocol/messages/log-messages.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
-import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
+import { defaultRequirement, totalOf } from '../../protocol/quorum-requirement.ts';
 import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import type { BaseContext } from './base-context.ts';
 import type { LeaseTable } from './leases/lease-table.ts';
@@ -411,7 +411,7 @@ export class KeyMarks {
     if (sender === undefined || !id.members.includes(sender)) return false;
     const keyspace = view.keyspace(id.keyspace);
     const need = defaultRequirement(keyspace, isWrite ? 'W' : 'R', view.dataCenterOf(sender)) ?? [];
-    return need.reduce((sum, { needed }) => sum + needed, 0) >= majority;
+    return totalOf(need) >= majority;
   }
 
   #mayProceed(waiter: Waiter): boolean {

@@ -188,12 +188,12 @@ export class SyncPoints {
     key.u8(keyspace);
     key.varint(this.#context.view.nodeNumber(member));
     const name = key.view().toString('latin1');
-    let record = this.#records.get(name);
-    if (record === undefined) {
-      record = { keyspace, key: copyUnpooled(key.view()), groups: [], isStored: false };
-      this.#records.set(name, record);
-    }
-    return record;
+    return this.#records.getOrInsertComputed(name, () => ({
+      keyspace,
+      key: copyUnpooled(key.view()),
+      groups: [],
+      isStored: false,
+    }));
   }
 }
 

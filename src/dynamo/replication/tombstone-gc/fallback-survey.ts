@@ -12,7 +12,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { fallbackCoordinators } from '../../protocol/fallbacks.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
+import { defaultRequirement, totalOf } from '../../protocol/quorum-requirement.ts';
 
 /** Asks a fallback, and resolves with those of the slots for which it holds no hints. */
 type AskFallback = (member: MemberIndex, slots: readonly Slot[]) => Promise<readonly Slot[]>;
@@ -53,9 +53,7 @@ export class FallbackSurvey {
     const slotsByMember = new Map<MemberIndex, Slot[]>();
     for (const slot of slots) {
       for (const member of membersOf(slot)) {
-        const asked = slotsByMember.get(member);
-        if (asked !== undefined) asked.push(slot);
-        else if (this.#view.isAlive(member)) slotsByMember.set(member, [slot]);
+        if (this.#view.isAlive(member)) slotsByMember.getOrInsert(member, []).push(slot);
       }
     }
     const asking = Array.from(slotsByMember, async ([member, asked]) => {
@@ -84,7 +82,7 @@ export function findAwaitedFallbacks(
   const awaited = view.fallbacks(keyspace, slot).filter(isAwaited);
   const mayReachW = (coordinator: MemberIndex) => {
     const need = defaultRequirement(keyspace, 'W', view.dataCenterOf(coordinator)) ?? [];
-    return awaited.length >= need.reduce((sum, { needed }) => sum + needed, 0);
+    return awaited.length >= totalOf(need);
   };
   return coordinators.some(mayReachW) ? awaited : [];
 }

@@ -8,7 +8,8 @@ import { messageOf } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { PacedWindow } from '../../admission/paced-window.ts';
-import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { findKeyspaceOf } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SendRequest } from '../../protocol/peers.ts';
 import type { DigestBaselines } from '../repair/digest-baselines.ts';
@@ -139,7 +140,7 @@ export class TombstoneCollector {
     if (!this.#isAnyMemberMissing()) return waiting;
     const erasableMs = view.erasableMs();
     for (const slot of dead.all()) {
-      const keyspace = slot.deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
+      const keyspace = slot.deadFromMs <= erasableMs ? findKeyspaceOf(view, slot) : undefined;
       if (keyspace === undefined) continue;
       for (const member of this.#findMissingMembers(keyspace, slot.slot)) {
         waiting.set(member, (waiting.get(member) ?? 0) + 1);
@@ -384,7 +385,7 @@ export class TombstoneCollector {
     // Otherwise all primaries would lead a purge at the same time.
     const intervals = Math.min(nowMs - slot.triedMs, wallMs - deadFromMs) / restMs;
     if (intervals < 1) return 1 - intervals;
-    const keyspace = deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
+    const keyspace = deadFromMs <= erasableMs ? findKeyspaceOf(view, slot) : undefined;
     if (keyspace === undefined || this.#options.member.isBusy(slot)) return RETRY_INTERVALS;
     if (this.#options.member.isInPurge(slot, nowMs)) return RETRY_INTERVALS;
     if (this.#context.replica.loads.isHeld(slot.keyspace)) return RETRY_INTERVALS;
@@ -396,13 +397,6 @@ export class TombstoneCollector {
     if (this.#findMissingMembers(keyspace, slot.slot).length > 0) return RETRY_INTERVALS;
     const doublings = isFull ? 0 : Math.min(Math.max(0, slot.tries - 1), DOUBLINGS_MAX);
     return (1 + 2 * rank) * 2 ** doublings - intervals;
-  }
-
-  /** Returns the slot's keyspace, or undefined if it has been removed from the configuration. */
-  #keyspaceOf({ keyspace: number, slot }: SlotAt): Keyspace | undefined {
-    const { view } = this.#context;
-    const isConfigured = view.keyspaces.some((keyspace) => keyspace.number === number);
-    return isConfigured ? view.keyspace(number, slot) : undefined;
   }
 
   /** Logs the number of erased keys, and warns once about each member that blocks the purge. */

@@ -37,11 +37,8 @@ export function planLeaders(
   const ownedSlots = new Map<MemberIndex, number>();
   for (const { primaries, slotCount } of bundles) {
     const name = primaries.toSorted((a, b) => a - b).join();
-    let group = groups.get(name);
-    if (group === undefined) {
-      group = { primaries, slotsByOwner: new Map(), slotCount: 0, leader: undefined };
-      groups.set(name, group);
-    }
+    const empty = { primaries, slotsByOwner: new Map(), slotCount: 0, leader: undefined };
+    const group = groups.getOrInsert(name, empty);
     group.slotCount += slotCount;
     for (const owner of findOwners(primaries, view)) {
       addTo(group.slotsByOwner, owner, slotCount);

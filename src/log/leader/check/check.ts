@@ -18,13 +18,12 @@ import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { localFirst } from '../../../dynamo/protocol/cluster-view.ts';
 import type { CheckRequest } from '../../../dynamo/protocol/messages/log-messages.ts';
 import { callPeer } from '../../../dynamo/protocol/peers.ts';
-import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
+import { isMetBy, type QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Responses } from '../../raft/majority.ts';
 import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
 import { itemsAfter } from '../log/items.ts';
-import { hasCopies } from '../proposals/required-copies.ts';
 import { type CheckFailure, type CheckProgress, decideCheck } from './check-quorum.ts';
 
 /** If the members that were asked first take longer than this, all others are asked too. */
@@ -104,7 +103,7 @@ class RunningCheck implements Checked, CheckProgress {
   }
 
   get isNeedMet(): boolean {
-    return hasCopies(this.#leader.context.view, this.#check.need, this.members);
+    return isMetBy(this.#check.need, this.members, this.#leader.context.view);
   }
 
   get isEnoughNearby(): boolean {

@@ -12,12 +12,13 @@ import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { COORDINATED_START } from '../../../dynamo/causality/position.ts';
 import type { ReadCoverage } from '../../../dynamo/objects/change.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import {
   TRANSACTION_BYTES_MAX,
   type TransactionRunner,
 } from '../../../dynamo/protocol/execution.ts';
 import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
-import type { SlotKey, TransactionId } from '../../../dynamo/protocol/messages/commit-messages.ts';
+import type { TransactionId } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { Command, Result } from '../../../dynamo/protocol/messages/log-commands.ts';
 import { pageAt } from '../../../dynamo/protocol/page-keys.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';

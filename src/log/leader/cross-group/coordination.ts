@@ -13,7 +13,7 @@
 // Where round trips limit the rate, that wait costs more than it saves.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import { RUNNING_MAX } from '../execution/large-transactions.ts';
 import { MANY_CLIENTS, type Wave } from '../pacing/coordinated-wave.ts';
 import { Linger } from '../pacing/linger.ts';

@@ -3,12 +3,9 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Slot } from '../../../base/ids.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import { decodeWith, LOCK_REPLY } from '../../../dynamo/protocol/messages/commit-codec.ts';
-import type {
-  LockReply,
-  LockRequest,
-  SlotKey,
-} from '../../../dynamo/protocol/messages/commit-messages.ts';
+import type { LockReply, LockRequest } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { CollectionId } from '../../../parts/datatypes/envelope.ts';
 import type { Group } from '../log/group.ts';
 import type { CallOptions, CommitCalls } from '../proposals/commit-calls.ts';

@@ -4,7 +4,7 @@
 
 import { ByteWriter } from '../../../base/bytes.ts';
 import { writeObject } from '../../../dynamo/causality/object-format.ts';
-import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import { ANCHOR, type PageAt, pageAt, pageKey } from '../../../dynamo/protocol/page-keys.ts';
 import { newPagesOf } from '../locking/large-entry.ts';
 import { type BatchRecord, nameOfPage } from '../write-set/batch-record.ts';

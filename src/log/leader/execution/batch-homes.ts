@@ -8,12 +8,11 @@
 
 import { ByteWriter } from '../../../base/bytes.ts';
 import { descends, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
-import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
+import { isMetBy, type QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
 import { Wakeup } from '../blocking/wait-queue.ts';
 import { writeItem } from '../log/items.ts';
 import type { FoundCopy, HomeCheck } from '../proposals/home-check.ts';
 import type { Origin, Proposal } from '../proposals/proposal.ts';
-import { hasCopies } from '../proposals/required-copies.ts';
 import type { BatchRecord } from '../write-set/batch-record.ts';
 import type { BatchReads } from './batch-reads.ts';
 import { requirementOfCheck, requirementOfHomeCheck } from './check-requirement.ts';
@@ -120,7 +119,7 @@ export class BatchHomes {
     for (const { need, proposal } of far.values()) {
       const check = homeCheckOf(proposal);
       if (check?.epoch !== view.epoch || check.beganMs <= beganMs || check.term > term) return 0;
-      if (!hasCopies(view, need, check.members)) return 0;
+      if (!isMetBy(need, check.members, view)) return 0;
       count = Math.min(count, check.members.length);
     }
     const used = new Set(commands.flatMap(({ records }) => [...records]));
@@ -143,7 +142,7 @@ export class BatchHomes {
   #isChecked({ need, proposal, records }: FarCommand): boolean {
     if (records.size === 0) return true;
     const check = homeCheckOf(proposal);
-    if (check === undefined || !hasCopies(this.#leader.context.view, need, check.members)) {
+    if (check === undefined || !isMetBy(need, check.members, this.#leader.context.view)) {
       return false;
     }
     for (const record of records) {

@@ -18,11 +18,12 @@ import type { ReadCoverage } from '../../../dynamo/objects/change.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { usesKeys } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { EntryCheck } from '../../../dynamo/protocol/messages/log-messages.ts';
+import { isMetBy } from '../../../dynamo/protocol/quorum-requirement.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { CheckFailure } from '../check/check-quorum.ts';
 import type { Proposal } from '../proposals/proposal.ts';
-import { hasCopies, isMetByMajority } from '../proposals/required-copies.ts';
+import { isMetByMajority } from '../proposals/required-copies.ts';
 import { BatchKeys } from '../write-set/batch-keys.ts';
 import { BatchPages } from '../write-set/batch-pages.ts';
 import { WriteSet } from '../write-set/write-set.ts';
@@ -219,9 +220,7 @@ export class Batch implements RunningBatch {
       return false;
     }
     if (count >= group.majority && isMetByMajority(context.view, need, group)) return true;
-    return (
-      group.spansDataCenters && hasCopies(context.view, need, [context.view.self, ...checkers])
-    );
+    return group.spansDataCenters && isMetBy(need, [context.view.self, ...checkers], context.view);
   }
 
   /** Returns how many members of the leader's data center would complete the next check. */

@@ -9,6 +9,7 @@ import { positionIn } from '../../../dynamo/causality/position.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
 import { liveSiblings } from '../../../dynamo/causality/siblings.ts';
 import { hasExpiringHead } from '../../../dynamo/objects/expiring-head.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import {
   DEFAULT_WAITER_RULE,
   type Execution,
@@ -19,7 +20,6 @@ import {
   type WaiterRule,
 } from '../../../dynamo/protocol/execution.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { Result } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { Payload } from '../../../dynamo/protocol/payload.ts';
 import type { WriteRequest } from '../../../dynamo/protocol/request.ts';

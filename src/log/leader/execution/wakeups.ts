@@ -235,8 +235,6 @@ export class Wakeups {
   }
 
   #unservedQueuesOf(key: BlockingKey): Set<WaitQueue> {
-    const queues = this.#unserved.get(key) ?? new Set(key.unserved?.queues);
-    this.#unserved.set(key, queues);
-    return queues;
+    return this.#unserved.getOrInsertComputed(key, () => new Set(key.unserved?.queues));
   }
 }

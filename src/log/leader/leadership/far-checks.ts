@@ -5,11 +5,11 @@
 
 import { transferMs } from '../../../dynamo/admission/admission.ts';
 import { callPeer } from '../../../dynamo/protocol/peers.ts';
+import { isMetBy } from '../../../dynamo/protocol/quorum-requirement.ts';
 import type { FarCommand } from '../execution/batch-homes.ts';
 import { isLeading, type LeaderState } from '../execution/leader-state.ts';
 import { HomeCheck } from '../proposals/home-check.ts';
 import type { Origin, Proposal } from '../proposals/proposal.ts';
-import { hasCopies } from '../proposals/required-copies.ts';
 
 export class FarChecks {
   readonly #leader: LeaderState;
@@ -54,7 +54,7 @@ export class FarChecks {
         const budgetMs = requestMs + transferMs(part.items.length);
         return callPeer(peers, member, part, budgetMs, { endsOnSilence: true });
       });
-      if (hasCopies(view, need, check.members)) resolve(undefined);
+      if (isMetBy(need, check.members, view)) resolve(undefined);
     });
     await Promise.race([promise, Promise.all(asking)]);
     check.close();

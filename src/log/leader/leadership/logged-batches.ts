@@ -13,7 +13,7 @@ import {
   entriesOf,
   type Result,
 } from '../../../dynamo/protocol/messages/log-commands.ts';
-import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
+import { isMetBy, type QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
 import { countUpTo, epochOf, lastOf } from '../../raft/log-state.ts';
 import type { Backlog, Leader } from '../../raft/state.ts';
 import { copiesOf, membersShowing, membersWith } from '../../raft/visibility.ts';
@@ -25,12 +25,7 @@ import type { LeaderState } from '../execution/leader-state.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Proposal } from '../proposals/proposal.ts';
-import {
-  awaitedCopiesOf,
-  hasCopies,
-  homeCopiesOf,
-  isMetByMajority,
-} from '../proposals/required-copies.ts';
+import { awaitedCopiesOf, homeCopiesOf, isMetByMajority } from '../proposals/required-copies.ts';
 import type { EncodedWrites } from '../write-set/overlay.ts';
 import type { WriteSet } from '../write-set/write-set.ts';
 
@@ -237,7 +232,7 @@ export class LoggedBatches {
     if (!isMetByMajority(context.view, need, group)) {
       const members = membersWith(group.raft.leader as Leader, batch.position);
       const hasAll = members.length === group.id.members.length;
-      if (!hasAll && !hasCopies(context.view, need, members)) return false;
+      if (!hasAll && !isMetBy(need, members, context.view)) return false;
     }
     batch.metNeed = need;
     return true;
@@ -254,7 +249,7 @@ export class LoggedBatches {
     if (proposal.origin?.homeCheck?.epoch !== view.epoch) return false;
     const need = entriesOf(proposal.result as Result) && homeCopiesOf(view, group, proposal);
     const members = membersShowing(group.raft.leader as Leader, position);
-    if (need === undefined || !hasCopies(view, need, members)) return false;
+    if (need === undefined || !isMetBy(need, members, view)) return false;
     this.#isCommitAwaited = true;
     return true;
   }

@@ -316,9 +316,7 @@ export class Participation implements OpenTransactions {
 
   #mayWait(proposal: Proposal): boolean {
     const nowMs = this.#leader.context.clock.monotonicMs();
-    const endMs = this.#waitEndsMs.get(proposal) ?? nowMs + LOCK_WAIT_MS;
-    this.#waitEndsMs.set(proposal, endMs);
-    return nowMs < endMs;
+    return nowMs < this.#waitEndsMs.getOrInsert(proposal, nowMs + LOCK_WAIT_MS);
   }
 
   #describe(

@@ -23,7 +23,7 @@ import type { Barrier } from '../../../dynamo/protocol/messages/log-commands.ts'
 import type { LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
 import {
   countAlive,
-  countsTowardClause,
+  countInClause,
   defaultRequirement,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
@@ -124,10 +124,9 @@ export class HandOver {
         const current = this.#groups.ofSlot(number, slot);
         if (own.has(current) && !found.has(current)) found.set(current, new Set());
         if (own.has(other) && view.ledSince(keyspace, slot) > 0) {
-          const successors = found.get(other) ?? new Set<Group>();
+          const successors = found.getOrInsert(other, new Set());
           // A group whose members are all lost passes no barrier, and executes no command.
           if (current.id.members.some((member) => view.isPresent(member))) successors.add(current);
-          found.set(other, successors);
         }
         return false;
       });
@@ -154,8 +153,7 @@ export class HandOver {
     for (const reader = new ItemReader(keyspace, items); reader.next();) {
       const { slot } = reader.key;
       for (const side of this.sidesOf(group, slot)) {
-        const part = parts.get(side) ?? { slot, items: new ByteWriter() };
-        parts.set(side, part);
+        const part = parts.getOrInsertComputed(side, () => ({ slot, items: new ByteWriter() }));
         writeItem(part.items, slot, reader.key.view(), reader.value.view());
       }
     }
@@ -204,7 +202,7 @@ export class HandOver {
           if (response.kind === 'stored-many') stored.push(member);
           pending -= 1;
           const hasW = need.every((clause) => {
-            const count = stored.filter((each) => countsTowardClause(clause, view, each)).length;
+            const count = countInClause(view, stored, clause);
             return count >= Math.min(clause.needed, countAlive(view, members, clause));
           });
           const hasMajority = stored.length >= side.majority;

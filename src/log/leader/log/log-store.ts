@@ -126,14 +126,10 @@ export class LogStore {
 
   /** Returns the log of a group, which is empty if nothing is stored. */
   logOf(id: GroupId): StoredLog {
-    const name = nameOfGroup(id);
-    let log = this.#logs.get(name);
-    if (log === undefined) {
+    return this.#logs.getOrInsertComputed(nameOfGroup(id), () => {
       const ownId = { keyspace: id.keyspace, members: id.members };
-      log = { id: ownId, state: EMPTY_LOG, cells: [], keys: new RecordKeys(ownId), sequence: 0 };
-      this.#logs.set(name, log);
-    }
-    return log;
+      return { id: ownId, state: EMPTY_LOG, cells: [], keys: new RecordKeys(ownId), sequence: 0 };
+    });
   }
 
   fenceOf(keyspace: KeyspaceNumber): number {
@@ -155,16 +151,16 @@ export class LogStore {
   /** Stores that the last skip is over. */
   clearSkipped(): void {
     this.hasSkipped = false;
-    this.#trySaveNode();
+    this.trySaveNode();
   }
 
   noteFreeOfIntents(): void {
     this.isFreeOfIntents = true;
-    this.#trySaveNode();
+    this.trySaveNode();
   }
 
-  /** Stores a flag whose loss only makes the next start take longer. */
-  #trySaveNode(): void {
+  /** Stores flags whose loss only makes the next start take longer, or recover again. */
+  trySaveNode(): void {
     try {
       this.saveNode().catch(() => undefined);
     } catch (error) {

@@ -39,7 +39,8 @@ export class Recovery {
   }
 
   start(): void {
-    if (this.#dependencies.context.logs.isRecovering) this.#save();
+    const { logs } = this.#dependencies.context;
+    if (logs.isRecovering) logs.trySaveNode();
     this.#check();
   }
 
@@ -95,7 +96,7 @@ export class Recovery {
     // new disk starts with the first topology, which lacks the members that have joined since.
     if (unheard.length === 0 && !view.isBehind && this.#adopt(() => true, [])) {
       logs.isRecovering = false;
-      this.#save();
+      logs.trySaveNode();
     } else this.#timer = clock.about(CHECK_MS, () => this.#check());
   }
 
@@ -128,15 +129,6 @@ export class Recovery {
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       return false;
-    }
-  }
-
-  /** A failure is harmless: the next start then recovers again. */
-  #save(): void {
-    try {
-      this.#dependencies.context.logs.saveNode().catch(() => undefined);
-    } catch (error) {
-      if (!(error instanceof KvorumError)) throw error;
     }
   }
 }

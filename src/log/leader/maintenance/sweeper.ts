@@ -15,12 +15,13 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { sleep, type Timer } from '../../../base/host/host.ts';
-import { fromSlotIndex, SLOT_COUNT, type Slot, toSlotIndex } from '../../../base/ids.ts';
+import { ALL_SLOTS, fromSlotIndex, toSlotIndex } from '../../../base/ids.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { isStub } from '../../../dynamo/causality/stub.ts';
 import { PAGE_MARK } from '../../../dynamo/local-data/entry-marks.ts';
+import { listUsedSlots } from '../../../dynamo/local-data/local-keys.ts';
 import type { KeyAt, SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import {
   type RunOnPages,
@@ -88,10 +89,8 @@ export class Sweeper implements PageListener {
     const { engine, replica, view } = this.#context;
     replica.observers.reportPagesTo(this);
     for (const { number: keyspace } of view.keyspaces) {
-      const words = engine.digests(keyspace)?.words;
-      for (let slot = 0 as Slot; words !== undefined && slot < SLOT_COUNT; slot++) {
-        if (words[2 * slot] !== 0 || words[2 * slot + 1] !== 0) this.#walkLater({ keyspace, slot });
-      }
+      const slots = listUsedSlots(engine, keyspace, ALL_SLOTS);
+      for (const slot of slots) this.#walkLater({ keyspace, slot });
     }
   }
 

@@ -16,9 +16,8 @@ import {
   mergeVectors,
   type VersionVector,
 } from '../../../dynamo/causality/version-vector.ts';
-import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { MemberIndex, SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
-import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { ForwardedCheck } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { CheckRequest } from '../../../dynamo/protocol/messages/log-messages.ts';
 import type { PeerResponse } from '../../../dynamo/protocol/peers.ts';

@@ -13,11 +13,12 @@ import {
   decodeResults,
   type Result,
 } from '../../../dynamo/protocol/messages/log-commands.ts';
+import { isMetBy } from '../../../dynamo/protocol/quorum-requirement.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Proposal, ProposalQueue, ProposalResult } from './proposal.ts';
-import { awaitedCopiesOf, hasCopies } from './required-copies.ts';
+import { awaitedCopiesOf } from './required-copies.ts';
 
 /** A proposal whose outcome depends on whether an attempt was committed. */
 export interface OpenProposal {
@@ -148,7 +149,7 @@ export class ReplyFinder {
     const { view } = this.#context;
     if (!(result.kind === 'ok' || result.kind === 'executed') || !result.receipt) return result;
     const need = awaitedCopiesOf(view, group, proposal);
-    if (need !== undefined && !hasCopies(view, need, members)) return undefined;
+    if (need !== undefined && !isMetBy(need, members, view)) return undefined;
     const nodes = members.map((member) => view.nodeId(member));
     // A remembered reply does not tell its position.
     const entries = result.receipt.entries ?? { group: group.id, previous: 0, last: position };

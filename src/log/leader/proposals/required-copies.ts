@@ -1,13 +1,10 @@
 // The copies that a logged write needs, in addition to a majority, before it is acknowledged.
 
 import { KvorumError } from '../../../base/errors.ts';
-import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import {
-  type Clause,
-  countsTowardClause,
+  countInClause,
   defaultRequirement,
-  isMet,
   type QuorumRequirement,
   requirementOf,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
@@ -75,24 +72,8 @@ export function requiredCopiesOf(
 export function isMetByMajority(view: ClusterView, need: QuorumRequirement, group: Group): boolean {
   const { members } = group.id;
   for (const clause of need) {
-    const otherCount = members.length - countInClause(view, clause, members);
+    const otherCount = members.length - countInClause(view, members, clause);
     if (group.majority - otherCount < clause.needed) return false;
   }
   return true;
-}
-
-export function hasCopies(
-  view: ClusterView,
-  need: QuorumRequirement,
-  members: readonly MemberIndex[],
-): boolean {
-  const count = (clause: Clause) => countInClause(view, clause, members);
-  for (const clause of need) if (!isMet(clause, count)) return false;
-  return true;
-}
-
-function countInClause(view: ClusterView, clause: Clause, members: readonly MemberIndex[]): number {
-  let count = 0;
-  for (const member of members) if (countsTowardClause(clause, view, member)) count += 1;
-  return count;
 }

@@ -14,12 +14,11 @@ import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { CopyCountRequest } from '../../../dynamo/protocol/execution.ts';
 import type { AppliedReply, EntryRange } from '../../../dynamo/protocol/messages/log-messages.ts';
 import { callPeer } from '../../../dynamo/protocol/peers.ts';
-import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
+import { isMetBy, type QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
-import { hasCopies } from '../proposals/required-copies.ts';
 
 /** The pause before a member that is behind is asked again. It doubles each time. */
 const PAUSE_MS = { first: 1, max: 64 };
@@ -80,7 +79,7 @@ export async function awaitHomeCopies(
     }
     if (isOver) return;
     replicas.push(member);
-    if (hasCopies(view, need, replicas)) resolve(true);
+    if (isMetBy(need, replicas, view)) resolve(true);
   };
   const isNear = (member: MemberIndex) =>
     view.dataCenterOf(member) === view.dataCenterOf(view.self);

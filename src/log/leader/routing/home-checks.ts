@@ -9,20 +9,18 @@
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { HOME_CHECK_RELEASE } from '../../../base/release.ts';
-import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
+import type { MemberIndex, SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import type { CheckRequest } from '../../../dynamo/protocol/messages/log-messages.ts';
 import type { Reply } from '../../../dynamo/protocol/messages/messages.ts';
 import { isPage } from '../../../dynamo/protocol/page-keys.ts';
 import { callPeer, type PeerResponse } from '../../../dynamo/protocol/peers.ts';
-import type { QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
+import { isMetBy, type QuorumRequirement } from '../../../dynamo/protocol/quorum-requirement.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { requirementOfHomeCheck } from '../execution/check-requirement.ts';
 import type { Group } from '../log/group.ts';
 import { HomeCheck } from '../proposals/home-check.ts';
 import type { Proposal } from '../proposals/proposal.ts';
-import { hasCopies } from '../proposals/required-copies.ts';
 import { NO_TERM } from '../proposals/term-check.ts';
 import { KEY_BYTES_MAX } from '../write-set/batch-keys.ts';
 import { nameOfKey } from '../write-set/batch-record.ts';
@@ -83,10 +81,10 @@ export class HomeChecks {
     if (check.size === 0) return check;
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = clock.after(CHECK_MS_MAX, resolve);
-    const onResponse = () => hasCopies(view, need, check.members) && resolve();
+    const onResponse = () => isMetBy(need, check.members, view) && resolve();
     // The local copies come first, so that the other members send only what differs.
     if (group.isMember) await Promise.race([this.#ask(check, group, view.self), promise]);
-    if (!hasCopies(view, need, check.members)) {
+    if (!isMetBy(need, check.members, view)) {
       const asking = group.liveOthersNearby().map((member) => this.#ask(check, group, member));
       await Promise.race([promise, Promise.all(asking.map((each) => each.then(onResponse)))]);
     }

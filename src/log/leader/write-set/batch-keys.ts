@@ -40,8 +40,8 @@ import {
   nextObject,
   replacement,
 } from '../../../dynamo/objects/next-object.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import type { FieldExpiry } from '../../../dynamo/protocol/execution.ts';
-import type { SlotKey } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import { pageAt } from '../../../dynamo/protocol/page-keys.ts';
 import type {
   GetOutcome,

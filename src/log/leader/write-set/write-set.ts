@@ -380,13 +380,13 @@ export class WriteSet implements Author {
 
   undoCommand(): void {
     this.fieldExpiries.length = this.#expiriesBeforeCommand;
-    this.#undoTo(this.undo, 0, 0);
+    this.#undoAll(this.undo, 0);
   }
 
-  #undoTo(log: UndoLog, length: number, editCount: number): void {
+  #undoAll(log: UndoLog, editCount: number): void {
     this.#checkpoint += 1;
     this.dirtyNodes.undoTo(editCount);
-    while (log.length > length) {
+    while (log.length > 0) {
       const { record, written, writtenBytes } = log.pop();
       this.#set(record, written, writtenBytes);
     }
@@ -407,7 +407,7 @@ export class WriteSet implements Author {
   rewind(): boolean {
     if (!this.isIncomplete || this.obstacle !== undefined || this.isOutranked) return false;
     if (this.#savepoint === undefined) return false;
-    this.#undoTo(this.#savepoint.undo, 0, this.#savepoint.editCount);
+    this.#undoAll(this.#savepoint.undo, this.#savepoint.editCount);
     this.undo.truncate(this.#savepoint.undoLength);
     this.isIncomplete = false;
     this.#halfSaved = undefined;

@@ -14,6 +14,7 @@ import {
 } from '../../../../parts/datatypes/strings/excerpt.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
 import type { Digest } from '../../../../parts/storage/engine-key.ts';
+import { lengthOfVersion } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
 import { LOG } from '../../../causality/position.ts';
 import { BATCH_BYTES_MAX, type ItemReader } from '../../../protocol/messages/batch-items.ts';
@@ -28,7 +29,6 @@ import { ClientRead, type Reader } from './client-read.ts';
 import { DeferredRead, type DeferredReadDependencies } from './deferred-read.ts';
 import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
 import { type CopyOutcome, expiryOf, outcomeOf } from './outcomes.ts';
-import { lengthOfVersion } from './read-responder.ts';
 import { ReadTally } from './read-tally.ts';
 import { type FoundState, findDigestFor, mayAnswerAloneFor, mayVouchFor } from './vouching.ts';
 

@@ -2,12 +2,12 @@
 // serves a batch of remote reads, or returns a single version. Like every read, these expose only
 // durable data. A version is read without its value.
 
-import { ByteReader, ByteSpan, ByteWriter } from '../../../../base/bytes.ts';
+import { ByteSpan, ByteWriter } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../../base/maybe-promise.ts';
 import { KeySpan, type PeekResult, StoredSpan } from '../../../../parts/storage/engine.ts';
 import type { Digest } from '../../../../parts/storage/engine-key.ts';
-import { readVersion } from '../../../causality/object-format.ts';
+import { lengthOfVersion } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
 import { writeVector } from '../../../causality/vector-format.ts';
 import { KeyLoads, serveItems } from '../../../local-data/key-loads.ts';
@@ -166,12 +166,6 @@ export function readVersionBytes(
   if (peeked !== 'found' || found.omittedBytes === 0) return replica.read(keyspace, at);
   const prefix = Buffer.from(found.view());
   return thenOrNow(replica.whenDurable(keyspace, { sequence: found.sequence }), () => prefix);
-}
-
-export function lengthOfVersion(object: Buffer): number {
-  const r = new ByteReader(object);
-  readVersion(r);
-  return r.at;
 }
 
 class ReadReply {

@@ -185,9 +185,7 @@ export class ExpiringKeys {
         continue;
       }
       const twins = `${before.twinOf(number)} ${view.twinOf(number)}`;
-      const isSame = isSameByTwins.get(twins) ?? haveSameGroups(keyspace, before, view);
-      isSameByTwins.set(twins, isSame);
-      if (!isSame) {
+      if (!isSameByTwins.getOrInsertComputed(twins, () => haveSameGroups(keyspace, before, view))) {
         this.recount(number);
         continue;
       }

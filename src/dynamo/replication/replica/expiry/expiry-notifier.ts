@@ -191,7 +191,7 @@ export class ExpiryNotifier {
     else if (!wasOn) {
       const nowMs = this.#context.view.wallMs();
       for (const slot of this.#dead.all()) this.#watch(slot, 0, nowMs);
-      this.#scheduleCheck(CHECK_INTERVAL_MS);
+      this.#scheduleCheck();
     }
   }
 
@@ -273,9 +273,9 @@ export class ExpiryNotifier {
     if (this.#reporters.includesSelf(expiry)) this.#listener?.(expiry);
   }
 
-  #scheduleCheck(ms: number): void {
+  #scheduleCheck(): void {
     this.#timer?.cancel();
-    this.#timer = this.#context.clock.after(ms, () => this.#check());
+    this.#timer = this.#context.clock.after(CHECK_INTERVAL_MS, () => this.#check());
   }
 
   async #check(): Promise<void> {
@@ -290,7 +290,7 @@ export class ExpiryNotifier {
       else slot.reportedUntilMs = view.wallMs();
       if (!this.#isOn) return;
     }
-    this.#scheduleCheck(CHECK_INTERVAL_MS);
+    this.#scheduleCheck();
   }
 
   #readOnce(slot: WatchedSlot): Promise<void> {

@@ -10,7 +10,7 @@
 // relies on the near replicas alone, and a key that has expired only far away causes no event.
 
 import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
-import type { ClusterView } from '../../../protocol/cluster-view.ts';
+import { type ClusterView, findKeyspaceOf } from '../../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import type { RebuildState } from '../recovery/rebuild-state.ts';
 
@@ -26,7 +26,7 @@ export class ExpiryReporters {
   /** Whether this node reports. A replica that may lack writes does so only if all replicas may. */
   includesSelf(at: SlotAt): boolean {
     const view = this.#view;
-    const keyspace = this.#findKeyspace(at);
+    const keyspace = findKeyspaceOf(view, at);
     if (keyspace === undefined) return false;
     if (!view.replicas(keyspace, at.slot).includes(view.self)) return false;
     return this.#isFit(view.self, at) || this.#listFitPrimaries(keyspace, at).length === 0;
@@ -35,7 +35,7 @@ export class ExpiryReporters {
   /** Whether the other replicas would send too few reports without this node. */
   needsSelf(at: SlotAt): boolean {
     const view = this.#view;
-    const keyspace = this.#findKeyspace(at);
+    const keyspace = findKeyspaceOf(view, at);
     if (keyspace === undefined || !this.includesSelf(at)) return false;
     const { fit, quorum } = this.#findWitnesses(keyspace, at);
     return fit.filter((each) => each !== view.self).length < quorum;
@@ -44,7 +44,7 @@ export class ExpiryReporters {
   /** Whether this node counts the reports of the node with this number. */
   countsReportOf(at: SlotAt, reporter: number): boolean {
     const view = this.#view;
-    const keyspace = this.#findKeyspace(at);
+    const keyspace = findKeyspaceOf(view, at);
     if (keyspace === undefined || this.#listNearWitnesses(keyspace, at).length === 0) return true;
     const member = view.memberNumbered(reporter);
     return member !== undefined && this.#isNear(member);
@@ -52,7 +52,7 @@ export class ExpiryReporters {
 
   /** Returns how many reports make an event. Fewer suffice if fewer replicas can report. */
   countNeededReports(at: SlotAt): number {
-    const keyspace = this.#findKeyspace(at);
+    const keyspace = findKeyspaceOf(this.#view, at);
     if (keyspace === undefined) return 1;
     const { fit, quorum } = this.#findWitnesses(keyspace, at);
     return Math.max(1, Math.min(quorum, fit.length));
@@ -76,11 +76,6 @@ export class ExpiryReporters {
   #isNear(member: MemberIndex): boolean {
     const view = this.#view;
     return view.dataCenterOf(member) === view.dataCenterOf(view.self);
-  }
-
-  #findKeyspace({ keyspace, slot }: SlotAt): Keyspace | undefined {
-    const isConfigured = this.#view.keyspaces.some(({ number }) => number === keyspace);
-    return isConfigured ? this.#view.keyspace(keyspace, slot) : undefined;
   }
 
   #listFitPrimaries(keyspace: Keyspace, at: SlotAt): MemberIndex[] {

@@ -5,6 +5,7 @@
 // until its end, but an overdue report does not hold up the other events of its slot.
 
 import type { Timer } from '../../../../base/host/host.ts';
+import { toSlotIndex } from '../../../../base/ids.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
 import { EXPIRY_MARK_MS } from '../../../objects/expiry-rules.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
@@ -31,8 +32,8 @@ export class UndecidedExpiries {
   readonly #context: BaseContext;
   readonly #replica: ReplicaMarks;
   readonly #report: (expiry: Expiry) => void;
-  /** The waiting expiries by the name of their slot, and then by their key as a latin1 string. */
-  readonly #slots = new Map<string, Map<string, Undecided>>();
+  /** The waiting expiries by the index of their slot, and then by their key as a latin1 string. */
+  readonly #slots = new Map<number, Map<string, Undecided>>();
   readonly #span = new KeySpan();
   #timer: Timer | undefined;
 
@@ -49,7 +50,7 @@ export class UndecidedExpiries {
       return;
     }
     this.remove(expiry);
-    const keys = this.#slots.getOrInsertComputed(nameOf(expiry), () => new Map());
+    const keys = this.#slots.getOrInsertComputed(toSlotIndex(expiry), () => new Map());
     const copy = { ...expiry, key: Buffer.from(expiry.key) };
     keys.set(copy.key.toString('latin1'), { expiry: copy, ...Promise.withResolvers<void>() });
     this.#timer ??= this.#context.clock.after(POLL_MS, () => this.#reportDecided());
@@ -57,19 +58,19 @@ export class UndecidedExpiries {
 
   /** Removes the expiry of a key without reporting it. Returns whether it was waiting. */
   remove(at: KeyAt): boolean {
-    const keys = this.#slots.get(nameOf(at));
+    const keys = this.#slots.get(toSlotIndex(at));
     const name = at.key.toString('latin1');
     const undecided = keys?.get(name);
     if (keys === undefined || undecided === undefined) return false;
     keys.delete(name);
-    if (keys.size === 0) this.#slots.delete(nameOf(at));
+    if (keys.size === 0) this.#slots.delete(toSlotIndex(at));
     undecided.resolve();
     return true;
   }
 
   /** Resolves when only overdue expiries of the slot wait. Returns undefined if that is so. */
   whenDecided(at: SlotAt): Promise<void> | undefined {
-    const keys = this.#slots.size > 0 ? this.#slots.get(nameOf(at)) : undefined;
+    const keys = this.#slots.size > 0 ? this.#slots.get(toSlotIndex(at)) : undefined;
     const first = keys?.values().find(({ expiry }) => !this.#isOverdue(expiry));
     return first?.promise.then(() => this.whenDecided(at));
   }
@@ -109,8 +110,4 @@ export class UndecidedExpiries {
     if (this.#replica.marks.isMarked(key)) return false;
     return ageMs >= ENTRY_WAIT_MS || !this.#replica.expiryMarks.has(key);
   }
-}
-
-function nameOf({ keyspace, slot }: SlotAt): string {
-  return `${keyspace} ${slot}`;
 }

@@ -10,6 +10,7 @@ import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
 import { areLocal } from '../../../protocol/cluster-view.ts';
 import type { LeaseCounters } from '../../../protocol/fast-path-counters.ts';
 import type { GroupId } from '../../../protocol/group-id.ts';
+import { haveSameMembers } from '../../../ring/preference-list.ts';
 import { type ChangeSource, keepsLease } from '../../register/change-source.ts';
 import { allowsLeases } from '../../register/lease-rules.ts';
 import type { BaseContext } from '../base-context.ts';
@@ -147,10 +148,4 @@ function end({ grant, held }: GroupLease): void {
 function withhold({ grant, held }: GroupLease): void {
   held?.end();
   grant?.withhold();
-}
-
-function haveSameMembers(one: readonly MemberIndex[], other: readonly MemberIndex[]): boolean {
-  if (one.length !== other.length) return false;
-  for (const member of one) if (!other.includes(member)) return false;
-  return true;
 }
