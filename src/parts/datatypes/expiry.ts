@@ -7,6 +7,17 @@ import { replyOnlyResult } from './strings/edited.ts';
 const NEVER = 0;
 
 /**
+ * The conditions for changing the expiry of a key or a field. One without an expiry counts as one
+ * that expires infinitely late.
+ */
+export const EXPIRY_CONDITIONS = new Map<string, (current: number, wanted: number) => boolean>([
+  ['nx', (current) => current === NEVER],
+  ['xx', (current) => current !== NEVER],
+  ['gt', (current, wanted) => current !== NEVER && wanted > current],
+  ['lt', (current, wanted) => current === NEVER || wanted < current],
+]);
+
+/**
  * Changes the expiry. The arguments are the time in milliseconds since 1970 (0 for never), then any
  * of `nx`, `xx`, `gt` and `lt`, and `past` if that time has already passed, which deletes the key.
  * Replies 1 if the expiry was changed.
@@ -21,24 +32,9 @@ export function changeExpiry(
   const names = conditions.map((each) => each.toString('latin1'));
   const isPast = names.includes('past');
   if (!isPast && wanted === NEVER && expiresAt === NEVER) return replyOnlyResult(0);
-  if (!names.every((each) => isMet(each, expiresAt, wanted))) return replyOnlyResult(0);
+  const isMet = (name: string) => EXPIRY_CONDITIONS.get(name)?.(expiresAt, wanted) ?? true;
+  if (!names.every(isMet)) return replyOnlyResult(0);
   if (isPast) return { answer: 1, next: 'deleted' };
   const next = { length: value.length, make: () => value, expiresAt: wanted };
   return { answer: 1, next: { ...next, effect: 'expire' } };
-}
-
-function isMet(condition: string, current: number, wanted: number): boolean {
-  switch (condition) {
-    case 'nx':
-      return current === NEVER;
-    case 'xx':
-      return current !== NEVER;
-    // A key without an expiry counts as one that expires infinitely late.
-    case 'gt':
-      return current !== NEVER && wanted > current;
-    case 'lt':
-      return current === NEVER || wanted < current;
-    default:
-      return true;
-  }
 }

@@ -5,13 +5,14 @@
 // reads the key (leader/maintenance/expire-fields.ts).
 
 import { FIELD_EXPIRY_MAX, type Field } from '../../parts/datatypes/expiring-fields.ts';
+import { EXPIRY_CONDITIONS } from '../../parts/datatypes/expiry.ts';
 import { Hash } from '../../parts/datatypes/hashes.ts';
 import { collectRanges, type Steps, stepsOf, sumOverBatches } from '../../parts/datatypes/steps.ts';
 import { type CollectionKeys, onLeader, throwReply } from './access/collection-keys.ts';
 import { fail, optionOf, parseAtLeast, parseInteger } from './arguments.ts';
 import type { Call, Transaction } from './call.ts';
 import { commandGroup, type Row } from './command.ts';
-import { type ExpiryUnit, invalidExpireTime } from './expiry.ts';
+import { EXPIRIES, type ExpiryUnit, invalidExpireTime, UNIT_OF_OPTION, UNITS } from './expiry.ts';
 import { oneKey } from './key-specs.ts';
 import type { EventName } from './keyspace-events.ts';
 import { elementsOf, elementsReply } from './replies/elements-reply.ts';
@@ -24,22 +25,6 @@ const NO_EXPIRY = -1;
 const NOT_MET = 0;
 const CHANGED = 1;
 const DELETED = 2;
-
-const UNITS = {
-  ex: { isSeconds: true, isAbsolute: false },
-  px: { isSeconds: false, isAbsolute: false },
-  exat: { isSeconds: true, isAbsolute: true },
-  pxat: { isSeconds: false, isAbsolute: true },
-} as const satisfies Record<string, ExpiryUnit>;
-const UNIT_OF_OPTION: ReadonlyMap<string, ExpiryUnit> = new Map(Object.entries(UNITS));
-
-/** A field without an expiry counts as one that expires infinitely late. */
-const CONDITIONS = new Map<string, (current: number | undefined, wanted: number) => boolean>([
-  ['nx', (current) => current === undefined],
-  ['xx', (current) => current !== undefined],
-  ['gt', (current, wanted) => current !== undefined && wanted > current],
-  ['lt', (current, wanted) => current === undefined || wanted < current],
-]);
 
 /** Returns a cluster time. */
 function parseTime(call: Call, word: Buffer, unit: ExpiryUnit): number {
@@ -184,16 +169,16 @@ function* setExpiries(call: Call, keys: CollectionKeys, unit: ExpiryUnit): Steps
       return parseAtLeast(args[at + 1], 1, 'Parameter `numFields` should be greater than 0');
     },
     parseOption(option) {
-      if (!CONDITIONS.has(option)) return undefined;
+      if (!EXPIRY_CONDITIONS.has(option)) return undefined;
       conditions.add(option);
       return 1;
     },
   });
   if (conditions.size > 1) fail('Multiple condition flags specified');
-  const isMet = CONDITIONS.get([...conditions].join());
+  const isMet = EXPIRY_CONDITIONS.get([...conditions].join());
   let event: EventName | undefined;
   const reply = yield* visitFields(call, { hash, names, missing: NO_FIELD }, (field, hash) => {
-    if (isMet?.(field.expiresAt, expiresAt) === false) return NOT_MET;
+    if (isMet?.(field.expiresAt ?? 0, expiresAt) === false) return NOT_MET;
     event = expireField(call, hash, field, expiresAt);
     return event === 'hdel' ? DELETED : CHANGED;
   });
@@ -288,7 +273,6 @@ function* setAndExpire(call: Call, keys: CollectionKeys): Steps<Reply> {
 }
 
 const FIELDS = 'FIELDS numfields field [field ...]';
-const TIMES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
 const WRITE = {
   arity: -5,
   flags: 'write fast',
@@ -353,7 +337,7 @@ export const FIELD_EXPIRY_COMMANDS = commandGroup('hash', [
     name: 'hgetex',
     keys: oneKey('RW access update'),
     traits: ONE_KEY_ON_LEADER,
-    syntax: `key [${TIMES} | PERSIST] ${FIELDS}`,
+    syntax: `key [${EXPIRIES} | PERSIST] ${FIELDS}`,
     summary: 'Returns the values of fields, and may set or remove their expiry.',
     since: '8.0.0',
     run: onLeader(getAndExpire),
@@ -365,7 +349,7 @@ export const FIELD_EXPIRY_COMMANDS = commandGroup('hash', [
     flags: 'write denyoom fast',
     traits: ONE_KEY_ON_LEADER,
     syntax:
-      `key [NX | XX] [FNX | FXX] [${TIMES} | KEEPTTL] ` +
+      `key [NX | XX] [FNX | FXX] [${EXPIRIES} | KEEPTTL] ` +
       'FIELDS numfields field value [field value ...]',
     summary: 'Sets fields with their expiry, if none or all of them exist with FNX or FXX.',
     since: '8.0.0',

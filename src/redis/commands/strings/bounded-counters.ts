@@ -16,10 +16,11 @@ import { type CollectionKeys, onLeader, throwReply } from '../access/collection-
 import { fail, failSyntax, optionOf, parseBigInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
+import { EXPIRIES, UNIT_OF_OPTION } from '../expiry.ts';
 import { oneKey } from '../key-specs.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ADDITION } from '../trait-families.ts';
-import { EXPIRIES, parseSetExpiry, UNITS } from './strings.ts';
+import { parseSetExpiry } from './strings.ts';
 
 /** The operations on integers, or on floats. */
 interface Arithmetic<Value> {
@@ -88,7 +89,7 @@ function finiteOf(number: LongDouble): Finite | undefined {
 /** Maps each option to its group. A command may have one option of each group. */
 const GROUPS: ReadonlyMap<string, string> = new Map([
   ...['byint', 'byfloat'].map((option) => [option, 'increment'] as const),
-  ...[...UNITS.keys(), 'persist'].map((option) => [option, 'expiry'] as const),
+  ...[...UNIT_OF_OPTION.keys(), 'persist'].map((option) => [option, 'expiry'] as const),
   ...['saturate', 'lbound', 'ubound', 'enx'].map((option) => [option, option] as const),
 ]);
 const WITHOUT_OPERAND = ['saturate', 'persist', 'enx'];
@@ -116,10 +117,11 @@ function parseOptions(args: readonly Buffer[]): Options {
 
 /** Returns the expiry time that the options set, if any. */
 function parseExpiry(options: Options, call: Call): number | undefined {
-  for (const [option, unit] of UNITS) {
+  for (const [option, unit] of UNIT_OF_OPTION) {
     const word = options.get(option);
-    const expiry = word && parseSetExpiry(word, unit, call, 'increx');
-    if (expiry) return expiry.kind === 'at' ? expiry.wallMs : throwReply(expiry.reply);
+    if (word === undefined) continue;
+    const expiresAt = parseSetExpiry(word, unit, call, 'increx');
+    return typeof expiresAt === 'number' ? expiresAt : throwReply(expiresAt.refused);
   }
   return options.has('enx') ? fail('ENX flag requires an expiration') : undefined;
 }

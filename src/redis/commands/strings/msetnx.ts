@@ -9,11 +9,12 @@ import { writtenCount } from '../access/outcome-replies.ts';
 import { fail, parseAtLeast } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
+import { EXPIRIES } from '../expiry.ts';
 import { allKeys, countedKeys } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { KEYS_ON_LEADER, SELF_ROUTING } from '../trait-families.ts';
-import { EXPIRIES, parseSetOptions, setAll } from './strings.ts';
+import { parseSetOptions, setAll } from './strings.ts';
 
 const WRONG_COUNT = error("ERR wrong number of arguments for 'msetnx' command");
 const BAD_KEY_COUNT = 'invalid numkeys value';
@@ -75,7 +76,7 @@ function* setAllExpiring(call: Call, keys: CollectionKeys): Steps<Reply> {
   const from = 2 + 2 * count;
   if (from > args.length) fail('wrong number of key-value pairs');
   const options = parseSetOptions(call, { command: 'msetex', from });
-  if (options.kind === 'refused') return options.reply;
+  if ('refused' in options) return options.refused;
   const { condition, expiresAt } = options;
   const names = args.slice(2, from).filter((_, at) => at % 2 === 0);
   if (condition !== undefined) {

@@ -13,12 +13,18 @@ import type {
   WriteOutcome,
 } from '../../../dynamo/protocol/request.ts';
 import { type Comparison, isComparison } from '../../../parts/datatypes/strings/comparisons.ts';
-import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
+import { holdsCollection, KeyAccess, newestOf, readErrorReply } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
 import { hasWord, optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
-import { type ExpiryTime, type ExpiryUnit, expiryTime, invalidExpireTime } from '../expiry.ts';
+import {
+  EXPIRIES,
+  type ExpiryUnit,
+  expiryTime,
+  invalidExpireTime,
+  UNIT_OF_OPTION,
+} from '../expiry.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
 import { readProperty } from '../keys/key-properties.ts';
 import { wordAt } from '../logged-words.ts';
@@ -28,7 +34,7 @@ import {
   WRONG_TYPE,
   writeFailedReply,
 } from '../replies/error-replies.ts';
-import { error, OK, type Reply } from '../replies/reply.ts';
+import { error, OK, type Refused, type Reply } from '../replies/reply.ts';
 import { STRING_OVERWRITE, STRING_READ, TIME_SLICED } from '../trait-families.ts';
 import type { Order } from '../traits.ts';
 import { COMPARISONS_SYNTAX, compareAndSet, routesItself } from './compare-and-set.ts';
@@ -37,7 +43,6 @@ import { COMPARISONS_SYNTAX, compareAndSet, routesItself } from './compare-and-s
 const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl', 'ifeq'];
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
-export const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
 
 export const STRING_COMMANDS = commandGroup('string', [
   {
@@ -75,7 +80,7 @@ export const STRING_COMMANDS = commandGroup('string', [
         return keys.writeThen(key, { kind: 'put', value, expiresAt: 'default' }, writtenReply);
       }
       const options = parseSetOptions(call);
-      if (options.kind === 'refused') return options.reply;
+      if ('refused' in options) return options.refused;
       const { comparison, expiresAt, condition, returnPrevious } = options;
       if (comparison !== undefined) {
         return compareAndSet(call, { comparison, expiresAt, returnPrevious });
@@ -146,9 +151,7 @@ export function setAll(call: Call, success: Reply): MaybePromise<Reply> {
 
 /** Builds the reply to GET. */
 export function valueReply(outcome: GetOutcome): Reply {
-  const refusal = readErrorReply(outcome);
-  if (refusal !== undefined) return refusal;
-  return outcome.kind === 'found' ? newestValue(outcome.values) : null;
+  return readErrorReply(outcome) ?? newestOf(outcome)?.value ?? null;
 }
 
 /** Builds an item of the reply to MGET. */
@@ -167,39 +170,26 @@ export function previousReply(outcome: WriteOutcome): Reply {
   return outcome.previous?.isCollection ? WRONG_TYPE : (outcome.previous?.value ?? null);
 }
 
-function newestValue(values: readonly { readonly value: Buffer }[]): Reply {
-  return values[0]?.value ?? null;
+interface SetOptions {
+  readonly expiresAt: PutExpiry;
+  readonly condition: 'absent' | 'present' | undefined;
+  readonly comparison: Comparison | undefined;
+  readonly returnPrevious: boolean;
 }
 
-export type SetOptions =
-  | {
-      readonly kind: 'options';
-      readonly expiresAt: PutExpiry;
-      readonly condition: 'absent' | 'present' | undefined;
-      readonly comparison: Comparison | undefined;
-      readonly returnPrevious: boolean;
-    }
-  | { readonly kind: 'refused'; readonly reply: Reply };
-
-export const UNITS: ReadonlyMap<string, ExpiryUnit> = new Map([
-  ['ex', { isSeconds: true, isAbsolute: false }],
-  ['px', { isSeconds: false, isAbsolute: false }],
-  ['exat', { isSeconds: true, isAbsolute: true }],
-  ['pxat', { isSeconds: false, isAbsolute: true }],
-]);
 const SET_OPTIONS = { command: 'set', from: 3 } as const;
-const SYNTAX: SetOptions = { kind: 'refused', reply: SYNTAX_ERROR };
 
 /**
- * Parses the options of SET, or of MSETEX, which has neither GET nor comparisons. They begin at
- * `args[from]`. As in Redis, an option may be repeated and the last occurrence counts, but two
- * different conditions or expiry options are a syntax error.
+ * Parses the options of SET, which begin at `args[from]`. MSETEX has neither GET nor comparisons.
+ * GETEX has only an expiry, with PERSIST instead of KEEPTTL. As in Redis, an option may be repeated
+ * and the last occurrence counts, but two different conditions or expiries are a syntax error.
  */
 export function parseSetOptions(
   call: Call,
-  { command, from }: { readonly command: 'set' | 'msetex'; readonly from: number } = SET_OPTIONS,
-): SetOptions {
+  { command, from }: { command: 'set' | 'msetex' | 'getex'; from: number } = SET_OPTIONS,
+): SetOptions | Refused {
   const { args } = call;
+  const withoutTime = command === 'getex' ? 'persist' : 'keepttl';
   let rule = 'none';
   let comparison: Comparison | undefined;
   let expiry = 'none';
@@ -207,26 +197,27 @@ export function parseSetOptions(
   let returnPrevious = false;
   for (let at = from; at < args.length; at++) {
     const word = optionOf(args[at]);
-    const mayBeRule = rule === 'none' || rule === word;
+    const mayBeRule = command !== 'getex' && (rule === 'none' || rule === word);
+    const mayBeExpiry = expiry === 'none' || expiry === word;
     if ((word === 'nx' || word === 'xx') && mayBeRule) rule = word;
     else if (command === 'set' && isComparison(word) && mayBeRule && args[at + 1]) {
       rule = word;
       comparison = { name: word, operand: args[++at] as Buffer };
     } else if (command === 'set' && word === 'get') returnPrevious = true;
-    else if (word === 'keepttl' && (expiry === 'none' || expiry === 'keep')) expiry = 'keep';
-    else if (UNITS.has(word) && (expiry === 'none' || expiry === word) && args[at + 1]) {
+    else if (word === withoutTime && mayBeExpiry) expiry = word;
+    else if (UNIT_OF_OPTION.has(word) && mayBeExpiry && args[at + 1]) {
       expiry = word;
       time = args[++at];
-    } else return SYNTAX;
+    } else return { refused: SYNTAX_ERROR };
   }
   const condition = rule === 'nx' ? 'absent' : rule === 'xx' ? 'present' : undefined;
-  let expiresAt: PutExpiry = expiry === 'keep' ? 'keep' : 'default';
+  let expiresAt: PutExpiry = expiry === 'keepttl' ? 'keep' : 'default';
   if (time !== undefined) {
-    const parsed = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, call, command);
-    if (parsed.kind === 'refused') return parsed;
-    expiresAt = parsed.wallMs;
+    const parsed = parseSetExpiry(time, UNIT_OF_OPTION.get(expiry) as ExpiryUnit, call, command);
+    if (typeof parsed !== 'number') return parsed;
+    expiresAt = parsed;
   }
-  return { kind: 'options', expiresAt, condition, comparison, returnPrevious };
+  return { expiresAt, condition, comparison, returnPrevious };
 }
 
 /**
@@ -238,11 +229,9 @@ export function parseSetExpiry(
   unit: ExpiryUnit,
   call: Call,
   command: string,
-): ExpiryTime {
+): number | Refused {
   const amount = parseShortInteger(time) ?? integer64(time);
-  if (amount !== undefined && amount <= 0) {
-    return { kind: 'refused', reply: invalidExpireTime(command) };
-  }
+  if (amount !== undefined && amount <= 0) return { refused: invalidExpireTime(command) };
   return expiryTime(time, unit, call, command);
 }
 
