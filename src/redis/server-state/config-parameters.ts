@@ -4,20 +4,19 @@
 // (services/settings/shared-settings.ts). Any parameter may be "set" to the value that it has,
 // because many transactions state what they rely on: `CONFIG SET appendonly yes`.
 
-import { INT64_MAX, integer64 } from '../../base/integer64.ts';
 import { databaseOf } from '../../dynamo/protocol/keyspace.ts';
-import {
-  EVICTION_POLICIES,
-  parseRedisSize,
-  SAMPLES_MAX,
-} from '../../dynamo/protocol/size-limit.ts';
+import { EVICTION_POLICIES, SAMPLES_MAX } from '../../dynamo/protocol/size-limit.ts';
 import { parseEventClasses } from '../commands/keyspace-events.ts';
 import { SYNTAX_ERROR } from '../commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../commands/replies/reply.ts';
 import { NOTIFY } from '../services/settings/shared-settings.ts';
 import {
+  integer,
   LATENCY_THRESHOLD,
+  oneOf,
+  type Parser,
   SCRIPT_LIMIT,
+  size,
   TUNING_PARAMETERS,
 } from '../services/settings/tuning-parameters.ts';
 import type { ClientCall } from './client-call.ts';
@@ -87,20 +86,18 @@ export function listSettings(call: Pick<ClientCall, 'server' | 'store'>) {
   });
 }
 
-/** Returns the value of a parameter of the size limit as CONFIG GET shows it. */
-function parseLimitParameter(name: string, value: string): string | { readonly fault: string } {
-  if (name === 'maxmemory') {
-    return parseRedisSize(value)?.toString() ?? { fault: 'argument must be a memory value' };
-  }
-  if (name === 'maxmemory-policy') {
-    const fault = `argument(s) must be one of the following: ${EVICTION_POLICIES.join(', ')}`;
-    return EVICTION_POLICIES.find((each) => each === value.toLowerCase()) ?? { fault };
-  }
-  const samples = integer64(Buffer.from(value));
-  if (samples === undefined) return { fault: "argument couldn't be parsed into an integer" };
-  if (samples >= 1 && samples <= SAMPLES_MAX) return String(samples);
-  return { fault: `argument must be between 1 and ${SAMPLES_MAX} inclusive` };
-}
+const BAD_EVENT_CLASS = { fault: "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." };
+
+/** The parameters that can be changed, besides tuning parameters and those of the process. */
+const PARSERS: Readonly<Record<string, Parser>> = {
+  maxmemory: size,
+  'maxmemory-policy': oneOf(EVICTION_POLICIES),
+  'maxmemory-samples': integer(1n, BigInt(SAMPLES_MAX)),
+  [NOTIFY]: (text) => parseEventClasses(text) ?? BAD_EVENT_CLASS,
+  'slowlog-log-slower-than': integer(-1n),
+  'slowlog-max-len': integer(0n),
+  'tracking-table-max-keys': integer(0n),
+};
 
 type Changes = { readonly changes: ReadonlyMap<string, string> };
 
@@ -151,28 +148,10 @@ function parseChanges(call: ClientCall): Changes | Refused {
     seen.add(name);
     const tuning =
       TUNING_PARAMETERS.get(name) ?? settings.processSettings.find((each) => each.name === name);
-    if (tuning !== undefined) {
-      const parsed = tuning.parse(value);
+    const parsed = tuning?.parse(value) ?? PARSERS[name]?.(value);
+    if (parsed !== undefined) {
       if (typeof parsed !== 'string') return failed(parsed.fault);
-      changes.set(tuning.name, parsed);
-    } else if (name === NOTIFY) {
-      const classes = parseEventClasses(value);
-      if (classes === undefined) {
-        return failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
-      }
-      changes.set(name, classes);
-    } else if (name.startsWith('slowlog-') || name === 'tracking-table-max-keys') {
-      const number = integer64(Buffer.from(value));
-      if (number === undefined) return failed("argument couldn't be parsed into an integer");
-      const minimum = name === 'slowlog-log-slower-than' ? -1n : 0n;
-      if (number < minimum) {
-        return failed(`argument must be between ${minimum} and ${INT64_MAX} inclusive`);
-      }
-      changes.set(name, String(number));
-    } else if (name.startsWith('maxmemory')) {
-      const parsed = parseLimitParameter(name, value);
-      if (typeof parsed !== 'string') return failed(parsed.fault);
-      changes.set(name, parsed);
+      changes.set(tuning?.name ?? name, parsed);
     } else if (name === 'maxclients' && current.get(name) !== value) {
       const why = `the limit of open files decides it, and allows ${current.get(name)}`;
       return { ...failed(`can't set immutable config: ${why}`), isUnsupported: true };

@@ -20,11 +20,11 @@ export interface TuningParameter {
   parse(text: string): string | { readonly fault: string };
 }
 
-type Parser = TuningParameter['parse'];
+export type Parser = TuningParameter['parse'];
 
 const INT32_MAX = 2n ** 31n - 1n;
 
-function integer(min: bigint, max = INT64_MAX): Parser {
+export function integer(min: bigint, max = INT64_MAX): Parser {
   return (text) => {
     const value = integer64(Buffer.from(text, 'latin1'));
     if (value === undefined) return { fault: "argument couldn't be parsed into an integer" };
@@ -33,11 +33,14 @@ function integer(min: bigint, max = INT64_MAX): Parser {
   };
 }
 
-const size: Parser = (text) => {
+export const size: Parser = (text) => {
   return parseRedisSize(text)?.toString() ?? { fault: 'argument must be a memory value' };
 };
 
-function oneOf(words: readonly string[], fault: string): Parser {
+export function oneOf(
+  words: readonly string[],
+  fault = `argument(s) must be one of the following: ${words.join(', ')}`,
+): Parser {
   return (text) => words.find((word) => word === text.toLowerCase()) ?? { fault };
 }
 
@@ -71,14 +74,7 @@ const PARAMETERS: readonly TuningParameter[] = [
   { name: 'auto-aof-rewrite-percentage', initial: '100', parse: integer(0n, INT32_MAX) },
   { name: 'hz', initial: '10', parse: integer(0n, INT32_MAX) },
   { name: 'active-expire-effort', initial: '1', parse: integer(1n, 10n) },
-  {
-    name: 'sanitize-dump-payload',
-    initial: 'no',
-    parse: oneOf(
-      ['no', 'yes', 'clients'],
-      'argument(s) must be one of the following: no, yes, clients',
-    ),
-  },
+  { name: 'sanitize-dump-payload', initial: 'no', parse: oneOf(['no', 'yes', 'clients']) },
   ...switches('yes', ['activerehashing', 'aof-use-rdb-preamble', 'dynamic-hz', 'rdbcompression']),
   ...switches('no', ['activedefrag', 'lazyfree-lazy-eviction', 'lazyfree-lazy-expire']),
   ...switches('no', ['lazyfree-lazy-server-del', 'lazyfree-lazy-user-del']),
