@@ -12,6 +12,7 @@ import {
   declineUnlessMayWait,
   type Environment,
   type Transaction,
+  TransactionAborted,
 } from './call.ts';
 import type { Command } from './command.ts';
 import { isScript, keysOf, sampleKeys, touchKeys, usesKeys } from './command-keys.ts';
@@ -31,16 +32,6 @@ interface TransactionScope extends Transaction {
 
 /** One call in this many is sampled for the statistics of hot keys. */
 const CALLS_PER_SAMPLE = 16;
-
-/** Undoes all writes and messages of a transaction. */
-export class TransactionAborted extends Error {
-  readonly reply: Reply;
-
-  constructor(reply: Reply) {
-    super('the transaction was aborted');
-    this.reply = reply;
-  }
-}
 
 /** Runs the handler of a command in a transaction. */
 export function runHandler(call: Call): MaybePromise<Reply> {
@@ -213,14 +204,14 @@ export class QueuedCommands {
       this.#replies.push(replySize.keep(null));
       return;
     }
-    // A script may return any error; its own failures throw ScriptAborted.
+    // A script may return any error; its own failures throw TransactionAborted.
     if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);
     this.#replies.push(replySize.keep(reply));
   }
 }
 
 /**
- * Runs a command of an EXEC. Throws ScriptAborted and ReplyTooLarge, which concern the whole
+ * Runs a command of an EXEC. Throws TransactionAborted and ReplyTooLarge, which concern the whole
  * transaction.
  */
 export function runQueued<Context>(

@@ -7,7 +7,7 @@ import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { integer64, parseShortInteger } from '../../../base/integer64.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
-import { type Call, declineUnlessMayWait } from '../call.ts';
+import { type Call, declineUnlessMayWait, TransactionAborted } from '../call.ts';
 import { commandGroup, type Handler } from '../command.ts';
 import type { KeySpec } from '../command-spec.ts';
 import { countedKeys } from '../key-specs.ts';
@@ -26,7 +26,6 @@ import {
   scriptOf,
 } from './script-cache.ts';
 import { unknownCommand } from './script-commands.ts';
-import { ScriptAborted } from './script-host.ts';
 import type { Scripts } from './scripts.ts';
 import { checkScript } from './source-check.ts';
 
@@ -241,7 +240,7 @@ export async function addScript(
     await slices.next();
     return 'problem' in checked ? { refused: error(`ERR ${checked.problem}`) } : script;
   } catch (thrown) {
-    if (!(thrown instanceof ScriptAborted)) throw thrown;
+    if (!(thrown instanceof TransactionAborted)) throw thrown;
     return { refused: thrown.reply };
   }
 }
@@ -256,7 +255,7 @@ export function startsWithoutRoom({ script }: ScriptCall): boolean {
   return !script.flags.includes('shebang');
 }
 
-/** Runs the script. Throws ScriptAborted, after which transaction-runner.ts undoes the writes. */
+/** Runs the script. If it throws TransactionAborted, transaction-runner.ts undoes the writes. */
 export function runInTransaction(call: Call, found: ScriptCall): MaybePromise<Reply> {
   assert(call.transaction !== undefined, 'a script runs in a transaction');
   const isOutOfMemory = call.transaction.isOutOfMemory && needsRoom(found);
@@ -272,10 +271,10 @@ export function runInTransaction(call: Call, found: ScriptCall): MaybePromise<Re
 }
 
 function explainAbort(script: Script, thrown: unknown): never {
-  const cause = thrown instanceof ScriptAborted ? thrown.reply : null;
+  const cause = thrown instanceof TransactionAborted ? thrown.reply : null;
   const isCrossSlot = isError(cause) && cause.text.startsWith('CROSSSLOT');
   const unsupported = isCrossSlot ? unsupportedCommandOf(script) : undefined;
-  throw unsupported === undefined ? thrown : new ScriptAborted(unsupported);
+  throw unsupported === undefined ? thrown : new TransactionAborted(unsupported);
 }
 
 /**

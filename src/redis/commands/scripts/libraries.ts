@@ -7,10 +7,10 @@ import { crc32 } from '../../../base/checksum.ts';
 import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
+import { TransactionAborted } from '../call.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { INVALID_NAME } from './function-registry.ts';
 import { type Script, sha1Of, shebangWords } from './script-cache.ts';
-import { ScriptAborted } from './script-host.ts';
 import { toBuffer } from './script-values.ts';
 import { type CheckDependencies, checkScript } from './source-check.ts';
 
@@ -38,7 +38,7 @@ interface LibraryIndex {
 
 /**
  * Looks up function libraries. Reading a library may need a worker thread, so all methods can
- * reject with ScriptAborted.
+ * reject with TransactionAborted.
  */
 export class Libraries {
   readonly #dependencies: CheckDependencies;
@@ -213,6 +213,6 @@ function parseName(text: Buffer): string {
 /** Returns the reply for an error that a method of Libraries has thrown. Rethrows other errors. */
 export function libraryErrorReply(thrown: unknown): Reply {
   if (thrown instanceof LibraryError) return error(`ERR ${thrown.message}`);
-  if (thrown instanceof ScriptAborted) return thrown.reply;
+  if (thrown instanceof TransactionAborted) return thrown.reply;
   throw thrown;
 }

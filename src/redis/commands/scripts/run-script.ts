@@ -8,7 +8,13 @@
 
 import { sleep } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { type Call, declineUnlessMayWait, type Transaction, takeSeed } from '../call.ts';
+import {
+  type Call,
+  declineUnlessMayWait,
+  type Transaction,
+  TransactionAborted,
+  takeSeed,
+} from '../call.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import {
@@ -25,7 +31,7 @@ import {
   type ScriptOutcome,
   type ScriptSource,
 } from './script-engine.ts';
-import { type LogLevel, ScriptAborted, type ScriptHost } from './script-host.ts';
+import type { LogLevel, ScriptHost } from './script-host.ts';
 import {
   type Protocol,
   type ScriptValue,
@@ -59,8 +65,8 @@ class PendingReply {
 }
 
 /**
- * Runs a script in the transaction of `call`. Throws or rejects with ScriptAborted, DECLINED or the
- * errors of Store.get.
+ * Runs a script in the transaction of `call`. Throws or rejects with TransactionAborted, DECLINED
+ * or the errors of Store.get.
  */
 export function runScript(
   call: Call,
@@ -139,7 +145,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
       return toReply(outcome);
     } catch (thrown) {
       if (thrown instanceof PendingReply) return this.#restartAfter(thrown);
-      if (thrown instanceof ValueLimitError) throw new ScriptAborted(error(thrown.message));
+      if (thrown instanceof ValueLimitError) throw new TransactionAborted(error(thrown.message));
       if (!(thrown instanceof BudgetExceeded)) throw thrown;
     }
     if (this.renew()) return this.#restartInNextTick();

@@ -12,6 +12,7 @@ import {
   declineUnlessMayWait,
   type ScriptState,
   type Transaction,
+  TransactionAborted,
   withCommand,
 } from '../call.ts';
 import { fitsArity, isMessage, keysOf } from '../command-keys.ts';
@@ -29,7 +30,6 @@ import {
 import { error, isError, type Reply } from '../replies/reply.ts';
 import { runLoaded } from '../run-commands.ts';
 import { resolveTrait } from '../traits.ts';
-import { ScriptAborted } from './script-host.ts';
 
 const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');
 const NOT_ALLOWED = error('ERR This Redis command is not allowed from script');
@@ -114,7 +114,7 @@ export class ScriptCommands {
     return findDenial(rights, withCommand(this.#call, found.command, words)) === undefined;
   }
 
-  /** Runs a command for the script. Throws ScriptAborted or DECLINED. */
+  /** Runs a command for the script. Throws TransactionAborted or DECLINED. */
   run(words: readonly Buffer[], protocol: 2 | 3 = 2): Reply | Promise<Reply> {
     const found = this.#call.environment.commands.find(words);
     if (found.kind !== 'command') {
@@ -187,7 +187,7 @@ export class ScriptCommands {
     const keys = keysOf(command, words);
     for (const key of rules.isMessage ? [] : keys) {
       const refusal = this.#transaction.keys.refusalOf(slotOf(key));
-      if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
+      if (refusal !== undefined) throw new TransactionAborted(replyOfRefusal(refusal));
       if (mayWrite) this.#transaction.journal.addScriptKey(key);
     }
     return checkRelease(call) ?? checkKeyAndValueSizes(call, keys);
@@ -198,7 +198,7 @@ export class ScriptCommands {
     this.#messages += 1;
     this.#messageBytes += channel.length + message.length;
     if (this.#messages > MESSAGES_MAX || this.#messageBytes > MESSAGE_BYTES_MAX) {
-      throw new ScriptAborted(TOO_MANY_MESSAGES);
+      throw new TransactionAborted(TOO_MANY_MESSAGES);
     }
   }
 }
@@ -219,7 +219,7 @@ export function unknownCommand(name: string): Reply {
  */
 function abortIfRefused(reply: Reply): Reply {
   const isOutOfMemory = isError(reply) && reply.text.startsWith('OOM ');
-  if (hasErrorCode(reply) && !isOutOfMemory) throw new ScriptAborted(reply);
+  if (hasErrorCode(reply) && !isOutOfMemory) throw new TransactionAborted(reply);
   return reply;
 }
 

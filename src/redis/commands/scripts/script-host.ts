@@ -1,8 +1,7 @@
-// The operations that are available to a running script, and the exception that stops it. A script
-// has no other access to anything outside Lua.
+// The operations that are available to a running script. It has no other access to anything
+// outside Lua.
 
 import type { Limits } from '../../../parts/lua/lua.ts';
-import type { Reply } from '../replies/reply.ts';
 import type { Protocol, ScriptValue } from './script-values.ts';
 
 /** Our log level for each level of `redis.log`. */
@@ -24,17 +23,4 @@ export interface ScriptHost extends Limits {
   log(level: LogLevel, text: string): void;
   /** The time for `os.clock`, from an arbitrary origin. */
   seconds(): number;
-}
-
-/**
- * Aborts a script. The client gets the error's reply, and all writes of the script, and of the
- * transaction that contains it, are discarded.
- */
-export class ScriptAborted extends Error {
-  readonly reply: Reply;
-
-  constructor(reply: Reply) {
-    super('the script was aborted');
-    this.reply = reply;
-  }
 }

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
 import { nodeClock } from '../../../base/host/node-clock.ts';
-import { ScriptAborted } from './script-host.ts';
+import { TransactionAborted } from '../call.ts';
 import { type RunningJob, SlowScripts } from './slow-scripts.ts';
 
 test('lua-time-limit raises the time limit of scripts, but does not lower it', async () => {
@@ -54,7 +54,8 @@ function slicedScript() {
   const expectStop = () => {
     throws(
       () => script.check(),
-      (thrown) => thrown instanceof ScriptAborted && /20000 ms/.test(String(shown(thrown.reply))),
+      (thrown) =>
+        thrown instanceof TransactionAborted && /20000 ms/.test(String(shown(thrown.reply))),
     );
   };
   return { time, script, run, expectStop };

@@ -7,9 +7,10 @@ import type { Clock, Timer } from '../../../base/host/host.ts';
 import { readCpuMs, startWorkerThread } from '../../../base/host/worker-thread.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { type CommandLimits, commandLimits } from '../../../parts/datatypes/command-memory.ts';
+import { TransactionAborted } from '../call.ts';
 import { type EncodedReply, error, type Reply } from '../replies/reply.ts';
 import type { CheckResult, ScriptInput, ScriptSource } from './script-engine.ts';
-import { type LogLevel, ScriptAborted, type ScriptHost } from './script-host.ts';
+import type { LogLevel, ScriptHost } from './script-host.ts';
 import { type Protocol, type ScriptValue, toReply } from './script-values.ts';
 
 /** A worker-thread job that checks the source of a script or library. */
@@ -163,8 +164,8 @@ export class SlowScripts {
   }
 
   /**
-   * Runs a script on a worker thread. Rejects with ScriptAborted if the script is stopped, or with
-   * an error from `host`.
+   * Runs a script on a worker thread. Rejects with TransactionAborted if the script is stopped, or
+   * with an error from `host`.
    */
   async run(job: RunJob, host: ThreadHost): Promise<ThreadResult> {
     const outcome = (await this.#onThread(job, host)) as Done | Encoded;
@@ -172,7 +173,7 @@ export class SlowScripts {
     return { reply, work: outcome.work };
   }
 
-  /** Like checkSource(). Rejects with ScriptAborted if the check is stopped. */
+  /** Like checkSource(). Rejects with TransactionAborted if the check is stopped. */
   async check(job: CheckJob, host: ThreadHost): Promise<CheckResult> {
     return ((await this.#onThread(job, host)) as Checked).result;
   }
@@ -240,7 +241,7 @@ export class SlowScripts {
     return new Promise((resolve, reject) => {
       const timer = this.#clock.after(this.#limitMs, () => {
         this.#waiting = this.#waiting.filter((each) => each !== waiting);
-        reject(new ScriptAborted(BUSY));
+        reject(new TransactionAborted(BUSY));
       });
       const waiting: WaitingScript = {
         begin() {
@@ -249,7 +250,7 @@ export class SlowScripts {
         },
         abort(reply) {
           timer.cancel();
-          reject(new ScriptAborted(reply));
+          reject(new TransactionAborted(reply));
         },
       };
       this.#waiting.push(waiting);
@@ -274,10 +275,10 @@ export class SlicedScript {
     return { job: this.#job, forMs: this.time.elapsedMs };
   }
 
-  /** Throws ScriptAborted if the script must not continue. */
+  /** Throws TransactionAborted if the script must not continue. */
   check(): void {
-    if (this.isKilled) throw new ScriptAborted(KILLED);
-    if (this.time.leftMs() < 0) throw new ScriptAborted(tooLong(this.time.limitMs));
+    if (this.isKilled) throw new TransactionAborted(KILLED);
+    if (this.time.leftMs() < 0) throw new TransactionAborted(tooLong(this.time.limitMs));
   }
 }
 
@@ -382,7 +383,7 @@ class ScriptThread {
     if (this.isTerminated) return;
     this.isTerminated = true;
     void this.#worker.terminate();
-    this.#run?.settle(new ScriptAborted(reply));
+    this.#run?.settle(new TransactionAborted(reply));
   }
 
   terminateWhenIdle(): void {

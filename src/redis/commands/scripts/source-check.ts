@@ -17,8 +17,8 @@ export interface CheckDependencies {
 }
 
 /**
- * Checks a script or library. Rejects with ScriptAborted if no thread is free, or if SCRIPT KILL
- * stops the check.
+ * Checks a script or library. Rejects with TransactionAborted if no thread is free, or if
+ * SCRIPT KILL stops the check.
  */
 export function checkScript(
   dependencies: CheckDependencies,

@@ -25,6 +25,7 @@ import {
   type Environment,
   type Permissions,
   type Transaction,
+  TransactionAborted,
   type TransactionKeys,
 } from '../call.ts';
 import {
@@ -49,11 +50,9 @@ import {
   declaredKeys,
   QueuedCommands,
   runHandler,
-  TransactionAborted,
 } from '../run-commands.ts';
 import { runInTransaction } from '../scripts/eval.ts';
 import { RUNS_ACROSS_GROUPS } from '../scripts/script-cache.ts';
-import { ScriptAborted } from '../scripts/script-host.ts';
 import { Journal, mayPublish } from './journal.ts';
 import { isUntouched } from './key-version.ts';
 import { Probe } from './probe.ts';
@@ -294,7 +293,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     if (thrown instanceof KvorumError) throw thrown;
     this.#execution?.undo();
     this.journal.undoTo(0);
-    if (thrown instanceof ScriptAborted || thrown instanceof TransactionAborted) {
+    if (thrown instanceof TransactionAborted) {
       const reply = this.#message.queued === undefined ? thrown.reply : abortedReply(thrown.reply);
       return new TransactionResult('done', reply, this.journal);
     }

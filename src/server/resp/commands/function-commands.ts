@@ -156,7 +156,7 @@ class UnreadLibraries extends Error {
   }
 }
 
-/** Adds function libraries. Rejects with LibraryError or ScriptAborted. */
+/** Adds function libraries. Rejects with LibraryError or TransactionAborted. */
 async function addLibraries(
   call: ClientCall,
   added: readonly Library[],
