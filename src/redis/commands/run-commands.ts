@@ -229,9 +229,8 @@ export function runQueued<Context>(
 }
 
 function errorReplyOf(thrown: unknown): Reply {
-  const reply = replyOfThrown(thrown);
-  if (reply === undefined || thrown instanceof ReplyTooLarge) throw thrown;
-  return reply;
+  if (thrown instanceof ReplyTooLarge) throw thrown;
+  return replyOfThrown(thrown);
 }
 
 /** Yields the keys that the commands name, with duplicates. */

@@ -8,23 +8,20 @@ import {
   formatKeyspaceNames,
   type Keyspace,
 } from '../../dynamo/protocol/keyspace.ts';
-import { replyOfThrown } from '../commands/replies/error-replies.ts';
-import { error, type Reply } from '../commands/replies/reply.ts';
+import { NOT_AN_INTEGER, replyOfThrown } from '../commands/replies/error-replies.ts';
+import { error, type Refused } from '../commands/replies/reply.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 
 const INT32_MAX = 2n ** 31n - 1n;
-const NOT_AN_INTEGER = error('ERR value is not an integer or out of range');
 
 /** The argument is the name of a keyspace, or its number, which is its database number. */
-export function findSelected({ args, store }: ClientCall): Keyspace | { readonly refused: Reply } {
+export function findSelected({ args, store }: ClientCall): Keyspace | Refused {
   const name = printable(args[1] as Buffer);
   if (!/^[-+]?\d+$/.test(name)) {
     try {
       return findKeyspace(store.keyspaces, name);
     } catch (thrown) {
-      const refused = replyOfThrown(thrown);
-      if (refused === undefined) throw thrown;
-      return { refused };
+      return { refused: replyOfThrown(thrown) };
     }
   }
   const number = integer64(args[1]);

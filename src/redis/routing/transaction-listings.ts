@@ -17,7 +17,7 @@ import { slotOf } from '../../dynamo/ring/slot.ts';
 import { NO_RANGES } from '../../parts/datatypes/strings/excerpt.ts';
 import type { Transaction } from '../commands/call.ts';
 import { readFailedReply, replyOf } from '../commands/replies/error-replies.ts';
-import { OK, type Reply } from '../commands/replies/reply.ts';
+import { OK, type Refused, type Reply } from '../commands/replies/reply.ts';
 import { declaredKeys } from '../commands/run-commands.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { ChangedKeys } from './changed-keys.ts';
@@ -165,7 +165,7 @@ async function listStoredKeys(
   { store }: ClientCall,
   keyspace: KeyspaceNumber,
   countMax: number,
-): Promise<Map<string, Buffer> | { readonly refused: Reply }> {
+): Promise<Map<string, Buffer> | Refused> {
   const keys = new Map<string, Buffer>();
   let from: KeyPosition | undefined = START;
   while (from !== undefined && keys.size <= countMax) {

@@ -244,9 +244,7 @@ class ReplyPiece implements KeyTask {
 
   #replyOf(outcome: KeyOutcome): Reply {
     if (outcome.kind !== 'failed') return this.#toReply(outcome as GetOutcome);
-    const reply = replyOfThrown(outcome.error);
-    if (reply === undefined) throw outcome.error;
-    return reply;
+    return replyOfThrown(outcome.error);
   }
 
   /** Estimates from this part of the reply how many keys fit into the next part. */

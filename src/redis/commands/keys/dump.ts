@@ -25,7 +25,7 @@ import {
   SYNTAX_ERROR,
   writeFailedReply,
 } from '../replies/error-replies.ts';
-import { error, OK, type Reply } from '../replies/reply.ts';
+import { error, OK, type Refused, type Reply } from '../replies/reply.ts';
 import { commandOf } from '../run-commands.ts';
 
 const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
@@ -101,10 +101,10 @@ interface Read extends LiveValue {
 export async function readNewest(
   keys: KeyAccess,
   key: Buffer,
-): Promise<Read | { readonly reply: Reply } | undefined> {
+): Promise<Read | Refused | undefined> {
   const outcome = await keys.read(key);
   const reply = holdsCollection(outcome) ? undefined : readErrorReply(outcome);
-  if (reply !== undefined) return { reply };
+  if (reply !== undefined) return { refused: reply };
   if (outcome.kind !== 'found') return undefined;
   return {
     ...(outcome.values[0] as LiveValue),
@@ -126,7 +126,7 @@ export function dumpKey(call: Call, key: Buffer): Promise<Reply> {
 
 export async function dump(call: Call): Promise<Reply> {
   const live = await readNewest(new KeyAccess(call), call.args[1] as Buffer);
-  if (live === undefined || 'reply' in live) return live?.reply ?? null;
+  if (live === undefined || 'refused' in live) return live?.refused ?? null;
   return live.isCollection ? dumpOnLeader(call) : dumpOf(live.value);
 }
 
@@ -140,7 +140,7 @@ export async function restore(call: Call): Promise<Reply> {
   // Redis checks for the key before it validates the other arguments.
   const refuse = async (reply: Reply) => {
     const live = replaces ? undefined : await readNewest(keys, key);
-    return live === undefined ? reply : 'value' in live ? BUSY_KEY : live.reply;
+    return live === undefined ? reply : 'value' in live ? BUSY_KEY : live.refused;
   };
   const ms = Number(integer64(ttl));
   if (Number.isNaN(ms)) return refuse(NOT_AN_INTEGER);
@@ -171,7 +171,7 @@ export async function restore(call: Call): Promise<Reply> {
 /** Parses the options of RESTORE. IDLETIME and FREQ are validated as in Redis, and then ignored. */
 function parseRestoreOptions(
   words: readonly Buffer[],
-): { readonly replaces: boolean; readonly isAbsolute: boolean } | { readonly refused: Reply } {
+): { readonly replaces: boolean; readonly isAbsolute: boolean } | Refused {
   const seenOptions = new Set<string>();
   for (let at = 0; at < words.length; at++) {
     const word = (words[at] as Buffer).toString('latin1').toLowerCase();

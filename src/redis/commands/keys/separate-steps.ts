@@ -19,7 +19,7 @@ import { KeyAccess } from '../access/key-access.ts';
 import { stringOf, writtenCount } from '../access/outcome-replies.ts';
 import type { Call } from '../call.ts';
 import { describeFailedWrite, isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
-import { error, isError, OK, type Reply } from '../replies/reply.ts';
+import { error, isError, OK, type Refused, type Reply } from '../replies/reply.ts';
 import type { FailedWrite } from '../replies/write-failure.ts';
 import { callOf, dumpKey, readNewest } from './dump.ts';
 
@@ -58,7 +58,7 @@ export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<
   let written: TargetWrite | undefined;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const live = await readNewest(keys, from);
-    if (live !== undefined && 'reply' in live) return live.reply;
+    if (live !== undefined && 'refused' in live) return live.refused;
     if (live !== undefined && from.equals(to)) return onlyIfAbsent ? 0 : OK;
     if (live === undefined || live.isCollection) {
       if (written !== undefined && !(await undo(keys, to, written))) return NOT_UNDONE;
@@ -137,10 +137,10 @@ export async function copyInSteps(call: Call, target: Target): Promise<Reply> {
   const { key, keyspace } = target;
   const live = await readNewest(new KeyAccess(call), call.args[1] as Buffer);
   if (live === undefined) return 0;
-  if ('reply' in live) return live.reply;
+  if ('refused' in live) return live.refused;
   if (live.isCollection && keyspace === call.keyspace) return runAtomically(call);
   const copy = await writeCopy(call, live, target);
-  if ('reply' in copy) return copy.reply;
+  if ('refused' in copy) return copy.refused;
   call.effects.events.publish('copy_to', keyspace, key);
   return 1;
 }
@@ -162,27 +162,27 @@ async function writeCopy(
   call: Call,
   live: LiveValue,
   target: Target,
-): Promise<WrittenCopy | { readonly reply: Reply }> {
+): Promise<WrittenCopy | Refused> {
   const { keyspace, key, replaces } = target;
   const { value, expiresAt } = live;
   if (call.transaction !== undefined && keyspace !== call.keyspace)
-    return { reply: IN_TRANSACTION };
+    return { refused: IN_TRANSACTION };
   if (!live.isCollection) {
     const keys = new KeyAccess({ ...call, keyspace }, 'none');
     const options = replaces ? {} : ({ condition: 'absent' } as const);
     const put = await keys.write(key, { kind: 'put', value, expiresAt }, options);
-    if (put.kind !== 'ok') return { reply: writtenCount(put) };
+    if (put.kind !== 'ok') return { refused: writtenCount(put) };
     keys.publish('new', key);
     return { expiresAt, context: put.context };
   }
   const payload = await dumpKey(call, call.args[1] as Buffer);
-  if (!Buffer.isBuffer(payload)) return { reply: payload ?? 0 };
+  if (!Buffer.isBuffer(payload)) return { refused: payload ?? 0 };
   const unixMs = expiresAt === 0 ? 0 : expiresAt - call.environment.timeLeadMs;
   const words = [key, String(unixMs), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
   assert(call.keys.runWrite !== undefined, 'a transaction uses only one keyspace');
   const { reply, dot } = await call.keys.runWrite(callOf({ ...call, keyspace }, 'restore', words));
   if (!isError(reply)) return { expiresAt, context: dot && [dot] };
-  return { reply: reply.text.startsWith('BUSYKEY') ? 0 : reply };
+  return { refused: reply.text.startsWith('BUSYKEY') ? 0 : reply };
 }
 
 /** Each attempt either moves the key or takes its copy back, and never overwrites the target. */
@@ -193,11 +193,11 @@ export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const live = await readNewest(source, key);
     if (live === undefined) return 0;
-    if ('reply' in live) return live.reply;
+    if ('refused' in live) return live.refused;
     const refusal = await probeSource(source, key, live.receipt);
     if (refusal !== undefined) return refusal;
     const copy = await writeCopy(call, live, { keyspace, key, replaces: false });
-    if ('reply' in copy) return copy.reply;
+    if ('refused' in copy) return copy.refused;
     const unchanged = { condition: 'unchanged', context: live.context } as const;
     const deletion = await source.write(key, { kind: 'delete' }, unchanged);
     if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);

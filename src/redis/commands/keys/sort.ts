@@ -20,20 +20,14 @@ import {
   sortInSteps,
   stepsOf,
 } from '../../../parts/datatypes/steps.ts';
-import {
-  type CollectionKeys,
-  onLeader,
-  throwReply,
-  throwWrongType,
-} from '../access/collection-keys.ts';
-import { optionOf, parseInteger } from '../arguments.ts';
+import { type CollectionKeys, onLeader, throwWrongType } from '../access/collection-keys.ts';
+import { fail, failSyntax, optionOf, parseInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import type { KeySpec } from '../command-spec.ts';
 import { firstKeyAnd, oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
-import { SYNTAX_ERROR } from '../replies/error-replies.ts';
-import { error, type Reply } from '../replies/reply.ts';
+import type { Reply } from '../replies/reply.ts';
 import { KEYS_ON_LEADER } from '../trait-families.ts';
 import { onlySlotOf } from './pattern-slot.ts';
 
@@ -51,7 +45,7 @@ interface SortOptions {
 }
 
 const EMPTY = Buffer.alloc(0);
-const NOT_A_NUMBER = error("ERR One or more scores can't be converted into double");
+const NOT_A_NUMBER = "One or more scores can't be converted into double";
 const SYNTAX = 'key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]';
 const SHARED = {
   arity: -2,
@@ -122,7 +116,7 @@ function parseOptions(call: Call, command: 'sort' | 'sort_ro'): SortOptions {
     const option = optionOf(args[at]);
     const operand = args[at + 1] as Buffer;
     at += OPERAND_COUNTS.get(option) ?? 0;
-    if (at >= args.length) throwReply(SYNTAX_ERROR);
+    if (at >= args.length) failSyntax();
     if (option === 'asc' || option === 'desc') options.isDescending = option === 'desc';
     else if (option === 'alpha') options.isAlphabetic = true;
     else if (option === 'limit') {
@@ -134,7 +128,7 @@ function parseOptions(call: Call, command: 'sort' | 'sort_ro'): SortOptions {
       else options.by = operand;
       if (option === 'by' && !operand.includes('*')) options.isSorted = false;
       else checkPattern(call, { command, option: option.toUpperCase(), pattern: operand });
-    } else throwReply(SYNTAX_ERROR);
+    } else failSyntax();
   }
   return options;
 }
@@ -144,16 +138,14 @@ function checkPattern(
   { args, caller, environment, keyspace, transaction }: Call,
   { command, option, pattern }: { command: string; option: string; pattern: Buffer },
 ): void {
-  const denied = `ERR ${option} option of SORT denied`;
+  const denied = `${option} option of SORT denied`;
   const isInSlot = !pattern.includes('*') || onlySlotOf(pattern) === slotOf(args[1] as Buffer);
   if (environment.isSingleSlot && !isInSlot) {
-    throwReply(
-      error(`${denied} in Cluster mode when keys formed by the pattern may be in different slots.`),
-    );
+    fail(`${denied} in Cluster mode when keys formed by the pattern may be in different slots.`);
   }
   const database = transaction?.database ?? keyspace;
   if (!caller.account.rights.mayReadAllKeys({ command, keyspaces: [database] })) {
-    throwReply(error(`${denied} due to insufficient ACL permissions.`));
+    fail(`${denied} due to insufficient ACL permissions.`);
   }
 }
 
@@ -270,7 +262,7 @@ function* order(
 function parseWeight(weight: Buffer | undefined): number {
   if (weight === undefined || weight.length === 0) return 0;
   const start = weight.findIndex((byte) => byte !== 0x20 && (byte < 0x09 || byte > 0x0d));
-  return parseScore(weight.subarray(Math.max(start, 0))) ?? throwReply(NOT_A_NUMBER);
+  return parseScore(weight.subarray(Math.max(start, 0))) ?? fail(NOT_A_NUMBER);
 }
 
 /** Resolves `#`, `prefix*suffix` or `prefix*suffix->field` for an element. */

@@ -14,7 +14,7 @@ import { type Command, commandGroup, type Handler } from '../command.ts';
 import { oneKey, twoKeys } from '../key-specs.ts';
 import { wordAt } from '../logged-words.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../replies/error-replies.ts';
-import { error, OK, type Reply } from '../replies/reply.ts';
+import { error, OK, type Refused, type Reply } from '../replies/reply.ts';
 import { SELF_ROUTING } from '../trait-families.ts';
 import { dump, restore } from './dump.ts';
 import {
@@ -179,10 +179,7 @@ function copy(call: Call): MaybePromise<Reply> {
   })(call);
 }
 
-function parseKeyspace(
-  { environment }: Call,
-  word: Buffer | undefined,
-): KeyspaceNumber | { refused: Reply } {
+function parseKeyspace({ environment }: Call, word: Buffer | undefined): KeyspaceNumber | Refused {
   const number = integer64(word);
   if (number === undefined) return { refused: NOT_AN_INTEGER };
   const found = environment.node.keyspaces.find((each) => BigInt(databaseOf(each)) === number);

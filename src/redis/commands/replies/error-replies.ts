@@ -113,11 +113,9 @@ export function replyOfRefusal(refusal: KvorumError): Reply {
   return reply;
 }
 
-/**
- * Returns the reply for a thrown error; undefined if it is not a KvorumError, which means a bug.
- */
-export function replyOfThrown(thrown: unknown): Reply | undefined {
-  if (!(thrown instanceof KvorumError)) return undefined;
+/** Returns the reply for a KvorumError. Anything else means a bug, and is thrown again. */
+export function replyOfThrown(thrown: unknown): Reply {
+  if (!(thrown instanceof KvorumError)) throw thrown;
   return replyOf(thrown.code, formatErrorWithFix(thrown));
 }
 
@@ -127,8 +125,7 @@ export function replyOfFailure(
   command: { readonly name: string } | undefined,
   log: Log,
 ): Reply {
-  const reply = replyOfThrown(thrown);
-  if (reply !== undefined) return reply;
+  if (thrown instanceof KvorumError) return replyOfThrown(thrown);
   const stack = thrown instanceof Error ? thrown.stack : undefined;
   log.error('command-failed', { command: command?.name, reason: messageOf(thrown), stack });
   return INTERNAL_ERROR;

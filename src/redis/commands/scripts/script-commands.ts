@@ -139,7 +139,7 @@ export class ScriptCommands {
       if (!(reply instanceof Promise)) return this.#checkSize(reply, rules);
       return this.#checkSizeLater(reply, rules);
     } catch (thrown) {
-      return this.#reject(toErrorReply(thrown));
+      return this.#reject(replyOfThrown(thrown));
     }
   }
 
@@ -147,7 +147,7 @@ export class ScriptCommands {
     try {
       return this.#checkSize(await reply, rules);
     } catch (thrown) {
-      return this.#reject(toErrorReply(thrown));
+      return this.#reject(replyOfThrown(thrown));
     }
   }
 
@@ -220,11 +220,5 @@ export function unknownCommand(name: string): Reply {
 function abortIfRefused(reply: Reply): Reply {
   const isOutOfMemory = isError(reply) && reply.text.startsWith('OOM ');
   if (hasErrorCode(reply) && !isOutOfMemory) throw new TransactionAborted(reply);
-  return reply;
-}
-
-function toErrorReply(thrown: unknown): Reply {
-  const reply = replyOfThrown(thrown);
-  if (reply === undefined) throw thrown;
   return reply;
 }

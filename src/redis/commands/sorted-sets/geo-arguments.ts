@@ -11,9 +11,8 @@ import {
 import { parseScore } from '../../../parts/datatypes/sorted-sets/score-text.ts';
 import type { SortedSet } from '../../../parts/datatypes/sorted-sets/sorted-sets.ts';
 import { throwReply } from '../access/collection-keys.ts';
-import { fail, optionOf, parseInteger } from '../arguments.ts';
-import { SYNTAX_ERROR } from '../replies/error-replies.ts';
-import { error, errorWithBytes } from '../replies/reply.ts';
+import { fail, failSyntax, optionOf, parseInteger } from '../arguments.ts';
+import { errorWithBytes } from '../replies/reply.ts';
 
 /** Where a search command has its center and its area. */
 export type SearchForm = 'position' | 'member' | 'options' | 'options-with-target';
@@ -37,20 +36,20 @@ export interface Area {
   readonly metersPerUnit: number;
 }
 
-const NOT_A_FLOAT = error('ERR value is not a valid float');
-const BAD_UNIT = error('ERR unsupported unit provided. please use M, KM, FT, MI');
-const NO_MEMBER = error('ERR could not decode requested zset member');
+const NOT_A_FLOAT = 'value is not a valid float';
+const BAD_UNIT = 'unsupported unit provided. please use M, KM, FT, MI';
+const NO_MEMBER = 'could not decode requested zset member';
 /** Each member near a polygon is compared with all edges, without a pause for 1,024 members. */
 const VERTICES_MAX = 10_000;
 const WITHOUT_POLYGON = ['frommember', 'fromlonlat', 'byradius', 'bybox'];
 export const FIRST_OPTION = { position: 6, member: 5, options: 2, 'options-with-target': 3 };
 
-function parseDouble(word: Buffer | undefined, refusal = NOT_A_FLOAT): number {
-  return parseScore(word as Buffer) ?? throwReply(refusal);
+function parseDouble(word: Buffer | undefined, message = NOT_A_FLOAT): number {
+  return parseScore(word as Buffer) ?? fail(message);
 }
 
 export function parseUnit(word: Buffer | undefined): number {
-  return METERS_PER_UNIT.get(optionOf(word)) ?? throwReply(BAD_UNIT);
+  return METERS_PER_UNIT.get(optionOf(word)) ?? fail(BAD_UNIT);
 }
 
 export function parsePosition(args: readonly Buffer[], at: number): Position {
@@ -60,20 +59,20 @@ export function parsePosition(args: readonly Buffer[], at: number): Position {
     if (!Number.isFinite(degrees)) return degrees < 0 ? '-inf' : 'inf';
     return Math.abs(degrees) < 1e21 ? degrees.toFixed(6) : `${BigInt(degrees)}.000000`;
   });
-  return throwReply(error(`ERR invalid longitude,latitude pair ${pair.join()}`));
+  return fail(`invalid longitude,latitude pair ${pair.join()}`);
 }
 
 function parseCircle(args: readonly Buffer[], at: number): Area {
-  const radius = parseDouble(args[at], error('ERR need numeric radius'));
-  if (radius < 0) throwReply(error('ERR radius cannot be negative'));
+  const radius = parseDouble(args[at], 'need numeric radius');
+  if (radius < 0) fail('radius cannot be negative');
   const metersPerUnit = parseUnit(args[at + 1]);
   return { shape: { radius: radius * metersPerUnit }, metersPerUnit };
 }
 
 function parseBox(args: readonly Buffer[], at: number): Area {
-  const width = parseDouble(args[at], error('ERR need numeric width'));
-  const height = parseDouble(args[at + 1], error('ERR need numeric height'));
-  if (width < 0 || height < 0) throwReply(error('ERR height or width cannot be negative'));
+  const width = parseDouble(args[at], 'need numeric width');
+  const height = parseDouble(args[at + 1], 'need numeric height');
+  if (width < 0 || height < 0) fail('height or width cannot be negative');
   const metersPerUnit = parseUnit(args[at + 2]);
   return { shape: { width: width * metersPerUnit, height: height * metersPerUnit }, metersPerUnit };
 }
@@ -100,7 +99,7 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
   const hasAreaOptions = form.startsWith('options');
   const search: Search = { extras: new Set() };
   const positionAt = (at: number) => {
-    return source && positionOf(source.scoreOf(args[at] as Buffer) ?? throwReply(NO_MEMBER));
+    return source && positionOf(source.scoreOf(args[at] as Buffer) ?? fail(NO_MEMBER));
   };
   if (form === 'options-with-target') search.target = args[1] as Buffer;
   if (form === 'position' || (form === 'member' && source !== undefined)) {
@@ -123,9 +122,9 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
     else if (mayStore && (takes('store', 1) || takes('storedist', 1))) {
       search.target = args[at] as Buffer;
       search.storesDistances = option === 'storedist';
-    } else if (!hasAreaOptions) throwReply(SYNTAX_ERROR);
+    } else if (!hasAreaOptions) failSyntax();
     else if (search.target !== undefined && option === 'storedist') search.storesDistances = true;
-    else if (seen.has('bypolygon') && option !== 'bypolygon') throwReply(SYNTAX_ERROR);
+    else if (seen.has('bypolygon') && option !== 'bypolygon') failSyntax();
     else if (!WITHOUT_POLYGON.some((each) => seen.has(each)) && takes('bypolygon', 2)) {
       const vertices = parseVertices(args, at - 1);
       search.center = centerOfPolygon(vertices);
@@ -135,7 +134,7 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
     else if (takes('fromlonlat', 2, 'frommember')) search.center = parsePosition(args, at - 1);
     else if (takes('byradius', 2, 'bybox')) search.area = parseCircle(args, at - 1);
     else if (takes('bybox', 3, 'byradius')) search.area = parseBox(args, at - 2);
-    else throwReply(SYNTAX_ERROR);
+    else failSyntax();
     seen.add(option);
   }
   checkCombination(search, hasAreaOptions ? { seen, name: args[0] as Buffer } : undefined);
@@ -144,7 +143,7 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
 
 function parseCount(word: Buffer | undefined): number {
   const count = parseInteger(word);
-  return count > 0 ? count : throwReply(error('ERR COUNT must be > 0'));
+  return count > 0 ? count : fail('COUNT must be > 0');
 }
 
 function checkCombination(
@@ -153,9 +152,7 @@ function checkCombination(
 ): void {
   if (search.target !== undefined && search.extras.size > 0) {
     const what = geosearch ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS';
-    throwReply(
-      error(`ERR ${what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`),
-    );
+    fail(`${what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`);
   }
   if (geosearch !== undefined) {
     const { seen, name } = geosearch;
@@ -167,7 +164,5 @@ function checkCombination(
       refuseWithout('FROMMEMBER or FROMLONLAT');
     if (search.area === undefined) refuseWithout('BYRADIUS and BYBOX');
   }
-  if (search.isAny && search.count === undefined) {
-    throwReply(error('ERR the ANY argument requires COUNT argument'));
-  }
+  if (search.isAny && search.count === undefined) fail('the ANY argument requires COUNT argument');
 }

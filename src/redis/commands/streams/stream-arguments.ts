@@ -20,6 +20,7 @@ import { type CollectionKeys, throwReply } from '../access/collection-keys.ts';
 import { fail, optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import type { Elements } from '../replies/elements-reply.ts';
+import { wrongSubcommandReply } from '../replies/error-replies.ts';
 import { errorWithBytes, type Reply } from '../replies/reply.ts';
 
 const EXCLUSIVE = 0x28;
@@ -86,9 +87,8 @@ export function failNoGroup({ key, name }: GroupName): never {
   return throwReply(errorWithBytes(`NOGROUP ${what}`));
 }
 
-export function failSubcommand({ args: [command, subcommand] }: Call): never {
-  const what = `unknown subcommand or wrong number of arguments for '${echo(subcommand)}'`;
-  return throwReply(errorWithBytes(`ERR ${what}. Try ${echo(command).toUpperCase()} HELP.`));
+export function failSubcommand({ args }: Call): never {
+  return throwReply(wrongSubcommandReply(args));
 }
 
 /** Returns an argument as Redis shows it in an error: up to its first zero byte. */

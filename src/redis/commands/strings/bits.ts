@@ -29,7 +29,7 @@ import {
   SYNTAX_ERROR,
   writeFailedReply,
 } from '../replies/error-replies.ts';
-import { error, type Reply } from '../replies/reply.ts';
+import { error, type Refused, type Reply } from '../replies/reply.ts';
 import { KEY_EDIT, SEPARABLE, STRING_READ } from '../trait-families.ts';
 import { isReversed, rangeOf, toByteRange } from './ranges.ts';
 
@@ -209,10 +209,7 @@ interface RangeArguments {
 }
 
 /** Parses the range in the arguments from `at` on. By default it covers the whole value. */
-function parseRange(
-  args: readonly Buffer[],
-  at: number,
-): RangeArguments | { readonly refused: Reply } {
+function parseRange(args: readonly Buffer[], at: number): RangeArguments | Refused {
   if (args.length > at + 3) return { refused: SYNTAX_ERROR };
   const start = args[at] === undefined ? 0n : integer64(args[at]);
   if (start === undefined) return { refused: NOT_AN_INTEGER };

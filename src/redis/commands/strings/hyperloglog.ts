@@ -17,7 +17,7 @@ import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import type { Call } from '../call.ts';
 import { commandGroup, NO_KEYS } from '../command.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
-import { error, errorWithBytes, OK, type Reply, simple } from '../replies/reply.ts';
+import { error, errorWithBytes, OK, type Refused, type Reply, simple } from '../replies/reply.ts';
 import { ADDITION, KEYLESS, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 
 const NOT_A_HYPERLOGLOG = error('WRONGTYPE Key is not a valid HyperLogLog string value.');
@@ -115,7 +115,7 @@ function count({ args }: Call, keys: CollectionKeys): MaybeSteps<Reply> {
   const key = args[1] as Buffer;
   if (args.length > 2) {
     return afterSteps(unite(args.slice(1), keys), (union): Reply => {
-      return 'refusal' in union ? union.refusal : union.registers.count();
+      return 'refused' in union ? union.refused : union.registers.count();
     });
   }
   const value = keys.readString(key);
@@ -133,7 +133,7 @@ function count({ args }: Call, keys: CollectionKeys): MaybeSteps<Reply> {
 function* merge({ args, environment }: Call, keys: CollectionKeys): Steps<Reply> {
   const key = args[1] as Buffer;
   const union = yield* unite(args.slice(1), keys);
-  if ('refusal' in union) return union.refusal;
+  if ('refused' in union) return union.refused;
   const sparseBytesMax = union.hasDense
     ? 0
     : environment.settings.encodingLimits.sparseHyperLogLogBytes;
@@ -147,18 +147,15 @@ interface Union {
   readonly hasDense: boolean;
 }
 
-function* unite(
-  names: readonly Buffer[],
-  keys: CollectionKeys,
-): Steps<Union | { readonly refusal: Reply }> {
+function* unite(names: readonly Buffer[], keys: CollectionKeys): Steps<Union | Refused> {
   const registers = new Registers();
   let hasDense = false;
   for (const [index, key] of names.entries()) {
     if (index > 0 && index % KEYS_PER_STEP === 0) yield;
     const value = keys.readString(key);
     if (value === undefined) continue;
-    if (!isHyperLogLog(value)) return { refusal: NOT_A_HYPERLOGLOG };
-    if (!registers.merge(value)) return { refusal: CORRUPT };
+    if (!isHyperLogLog(value)) return { refused: NOT_A_HYPERLOGLOG };
+    if (!registers.merge(value)) return { refused: CORRUPT };
     hasDense ||= isDense(value);
   }
   return { registers, hasDense };

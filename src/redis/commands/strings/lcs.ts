@@ -4,7 +4,7 @@ import { TimeSlices } from '../../../base/host/time-slices.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { Call } from '../call.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../replies/error-replies.ts';
-import { error, map, type Reply } from '../replies/reply.ts';
+import { error, map, type Refused, type Reply } from '../replies/reply.ts';
 
 /**
  * The largest table takes 64 MiB and about a fifth of a second. The shorter value has at most
@@ -44,7 +44,7 @@ export async function longestCommonSubsequence(
   b: Buffer,
 ): Promise<Reply> {
   const options = parseOptions(args.slice(3));
-  if ('reply' in options) return options.reply;
+  if ('refused' in options) return options.refused;
   if (options.isLength && options.isIndexed) return LEN_WITH_IDX_ERROR;
   const cells = (a.length + 1) * (b.length + 1);
   if (cells > CELLS_MAX) return TOO_LARGE;
@@ -71,17 +71,17 @@ function replyOf(a: Buffer, b: Buffer, lengths: Uint16Array, options: LcsOptions
   ]);
 }
 
-function parseOptions(words: readonly Buffer[]): LcsOptions | { readonly reply: Reply } {
+function parseOptions(words: readonly Buffer[]): LcsOptions | Refused {
   const flagWords = new Set<string>();
   let lengthMin = 0n;
   for (let at = 0; at < words.length; at++) {
     const word = (words[at] as Buffer).toString('latin1').toLowerCase();
     if (word === 'minmatchlen' && at + 1 < words.length) {
       const minimum = integer64(words[++at]);
-      if (minimum === undefined) return { reply: NOT_AN_INTEGER };
+      if (minimum === undefined) return { refused: NOT_AN_INTEGER };
       lengthMin = minimum;
     } else if (word === 'idx' || word === 'len' || word === 'withmatchlen') flagWords.add(word);
-    else return { reply: SYNTAX_ERROR };
+    else return { refused: SYNTAX_ERROR };
   }
   return {
     isLength: flagWords.has('len'),

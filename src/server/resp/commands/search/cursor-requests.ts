@@ -128,7 +128,7 @@ export function handleCursorCalls(store: Store, server: RespServerInfo): void {
     } catch (thrown) {
       if (thrown instanceof SearchError) return { ...NO_ROWS, error: thrown.message };
       const reply = replyOfThrown(thrown);
-      if (reply === undefined || !isError(reply)) throw thrown;
+      if (!isError(reply)) throw thrown;
       return { ...NO_ROWS, error: encodeUtf8(reply.text) };
     }
   });
