@@ -81,3 +81,24 @@ export function hasWord(args: readonly Buffer[], word: string, from: number): bo
     if (isSpellingOf(args[at] as Buffer, word)) return true;
   return false;
 }
+
+export interface MultiPop<End> {
+  readonly sources: readonly Buffer[];
+  readonly end: End;
+  readonly count: number;
+}
+
+/** Parses `numkeys key [key ...] end [COUNT count]`, which begins at `args[from]`. */
+export function parseMultiPop<End extends string>(
+  args: readonly Buffer[],
+  from: number,
+  ends: readonly End[],
+): MultiPop<End> {
+  const endAt = from + 1 + parseKeyCount(args[from]);
+  const end = optionOf(args[endAt]) as End;
+  if (!ends.includes(end)) failSyntax();
+  const hasCount = optionOf(args[endAt + 1]) === 'count' && endAt + 2 < args.length;
+  const count = hasCount ? parseAtLeast(args[endAt + 2], 1, 'count should be greater than 0') : 1;
+  if (args.length > endAt + (hasCount ? 3 : 1)) failSyntax();
+  return { sources: args.slice(from + 1, endAt), end, count };
+}

@@ -62,18 +62,12 @@ function countedKeys(
 
 /** Returns the first half of the arguments after STREAMS; none if the options are invalid. */
 function streamKeys(args: readonly Buffer[]): readonly Buffer[] {
-  const at = findStreamOption(args, 'streams');
-  return at === undefined ? NONE : args.slice(at + 1, (at + 1 + args.length) >> 1);
-}
-
-/** Returns the index of an option of XREAD or XREADGROUP, unless an earlier option is invalid. */
-function findStreamOption(args: readonly Buffer[], name: string): number | undefined {
   for (let at = 1; at < args.length;) {
     const option = (args[at] as Buffer).toString('latin1', 0, 8).toLowerCase();
-    if (option === name) return at;
+    if (option === 'streams') return args.slice(at + 1, (at + 1 + args.length) >> 1);
     at += STREAM_OPTION_WORDS.get(option) ?? args.length;
   }
-  return undefined;
+  return NONE;
 }
 
 /** Returns the slot of the keys, or undefined unless they have exactly one. */

@@ -8,9 +8,10 @@ import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import {
   fail,
   failSyntax,
+  type MultiPop,
   optionOf,
-  parseAtLeast,
   parseCount,
+  parseMultiPop,
   parseTimeoutSeconds,
 } from './arguments.ts';
 import type { Call } from './call.ts';
@@ -24,11 +25,8 @@ import { BLOCKING, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from './trait-families.ts
 const POPS = 'RW access delete';
 const PER_ELEMENT = 'O(log N + M) for M returned elements';
 
-interface Pop {
-  readonly sources: readonly Buffer[];
-  readonly end: ListEnd;
-  readonly count: number;
-}
+type Pop = MultiPop<ListEnd>;
+const ENDS = ['left', 'right'] as const;
 
 function parseEnd(word: Buffer | undefined): ListEnd {
   const end = optionOf(word);
@@ -119,16 +117,6 @@ function blockingPopRow(name: string, end: ListEnd): Row {
   };
 }
 
-/** Parses `numkeys key [key ...] end [COUNT count]`, which begins at `args[from]`. */
-function parseMultiPop(args: readonly Buffer[], from: number): Pop {
-  const endAt = from + 1 + parseAtLeast(args[from], 1, 'numkeys should be greater than 0');
-  const end = parseEnd(args[endAt]);
-  const [option, word, ...rest] = args.slice(endAt + 1);
-  if (option !== undefined && (optionOf(option) !== 'count' || word === undefined)) failSyntax();
-  const count = word === undefined ? 1 : parseAtLeast(word, 1, 'count should be greater than 0');
-  return rest.length > 0 ? failSyntax() : { sources: args.slice(from + 1, endAt), end, count };
-}
-
 /** Returns the element that was moved, or undefined if the source is missing. */
 function move(call: Call, keys: CollectionKeys, [from, to]: readonly [ListEnd, ListEnd]) {
   const [, key, target] = call.args as [Buffer, Buffer, Buffer];
@@ -201,7 +189,7 @@ export const LIST_POPS = commandGroup('list', [
     since: '7.0.0',
     complexity: PER_ELEMENT,
     run: onLeader(function* (call, keys) {
-      return (yield* popMany(call, keys, parseMultiPop(call.args, 1))) ?? NULL_ARRAY;
+      return (yield* popMany(call, keys, parseMultiPop(call.args, 1, ENDS))) ?? NULL_ARRAY;
     }),
   },
   {
@@ -215,7 +203,7 @@ export const LIST_POPS = commandGroup('list', [
     since: '7.0.0',
     complexity: PER_ELEMENT,
     run: onLeader(function* (call, keys) {
-      const pop = parseMultiPop(call.args, 2);
+      const pop = parseMultiPop(call.args, 2, ENDS);
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
       const popped = yield* popMany(call, keys, pop);
       return popped ?? block(call, keys, { keys: waitedLists(pop.sources), timeoutMs });

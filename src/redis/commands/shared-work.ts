@@ -7,11 +7,13 @@
 import type { Clock } from '../../base/host/host.ts';
 import { SLICE_MS } from '../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { SerialQueue } from '../../base/serial-queue.ts';
 
 type Work<Result> = (() => MaybePromise<Result>) | { run(): MaybePromise<Result> };
 
 export class SharedWork {
-  readonly #queues = new Map<string, Promise<unknown>>();
+  /** A node computes only one large table for LCS at a time. */
+  readonly lcsTables = new SerialQueue();
   #workedMs = 0;
   #awaitsTickEnd = false;
   /** Defined while work waits for the next quota. */
@@ -41,18 +43,4 @@ export class SharedWork {
     this.#tickEnd?.resolve();
     this.#tickEnd = undefined;
   };
-
-  /** Runs `work` after all earlier work in the queue with this name has finished. */
-  async enqueue<T>(name: string, work: () => Promise<T>): Promise<T> {
-    const previous = this.#queues.get(name);
-    const finished = Promise.withResolvers<void>();
-    this.#queues.set(name, finished.promise);
-    try {
-      await previous;
-      return await work();
-    } finally {
-      finished.resolve();
-      if (this.#queues.get(name) === finished.promise) this.#queues.delete(name);
-    }
-  }
 }

@@ -3,7 +3,7 @@
 import type { RunningWait, WaitRequest } from '../../dynamo/protocol/execution.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 import { type BlockedReply, isBlocked, NULL_ARRAY } from '../commands/access/blocking.ts';
-import { keysOf } from '../commands/command-keys.ts';
+import { commonSlot, keysOf } from '../commands/command-keys.ts';
 import { recheckPermission } from '../commands/permissions.ts';
 import { error, isError, type Reply } from '../commands/replies/reply.ts';
 import { countServable, encodeProbe } from '../commands/transactions/probe.ts';
@@ -132,7 +132,6 @@ function endWait({ session }: ClientCall, ending: Unblocking | undefined): Reply
 
 function describeOtherSlots(call: ClientCall, dependsOnTime: boolean): WaitRequest['acrossSlots'] {
   const allKeys = keysOf(call.command, call.args);
-  const slot = slotOf(allKeys[0] as Buffer);
-  if (allKeys.every((key) => slotOf(key) === slot)) return undefined;
+  if (commonSlot(allKeys) !== undefined) return undefined;
   return { allKeys, dependsOnTime, createProbe: encodeProbe, countServable };
 }

@@ -91,10 +91,13 @@ async function finishLater(keys: CollectionKeys, reply: Promise<Reply>): Promise
   }
 }
 
-/** Runs a command that is not a part of a transaction again, as a transaction of its own. */
-export function runAtomically(call: Call): Promise<Reply> {
+/**
+ * Runs a command that is not a part of a transaction again, as a transaction of its own. If that is
+ * not possible, it runs `otherwise`.
+ */
+export function runAtomically(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply> {
   assert(call.keys.runAtomically !== undefined, 'transactions are not nested');
-  return call.keys.runAtomically(call);
+  return call.keys.runAtomically(call, otherwise);
 }
 
 function runSteps(call: Call, steps: Steps<Reply>, begun?: TimeSlices): MaybePromise<Reply> {

@@ -1,11 +1,10 @@
 // Replies that several groups of commands build from the outcome of a read or a write.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import type { GetOutcome, WriteOutcome } from '../../../dynamo/protocol/request.ts';
 import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
-import { readErrorReply } from './key-access.ts';
-
-const EMPTY = Buffer.alloc(0);
+import { newestOf, readErrorReply } from './key-access.ts';
 
 /** Returns 1 if the write was applied, or 0 if its condition did not hold. */
 export function writtenCount(outcome: WriteOutcome): Reply {
@@ -15,7 +14,5 @@ export function writtenCount(outcome: WriteOutcome): Reply {
 
 /** Returns the value of a read (empty for a missing key), or the error reply if the read failed. */
 export function stringOf(outcome: GetOutcome): Reply {
-  const refusal = readErrorReply(outcome);
-  if (refusal !== undefined) return refusal;
-  return outcome.kind === 'found' ? (outcome.values[0]?.value ?? EMPTY) : EMPTY;
+  return readErrorReply(outcome) ?? newestOf(outcome)?.value ?? NO_BYTES;
 }

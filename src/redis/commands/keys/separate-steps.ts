@@ -36,12 +36,6 @@ const TOO_BUSY = error('TRYAGAIN the key changes too often: it was not moved');
 /** Maximum number of attempts to move a source key that keeps changing. */
 const ATTEMPTS_MAX = 100;
 
-/** Runs the command as a transaction if that is possible, and otherwise runs `inSteps`. */
-export function runAtomicallyOr(call: Call, inSteps: () => Promise<Reply>): Promise<Reply> {
-  assert(call.keys.runAtomically !== undefined, 'transactions are not nested');
-  return call.keys.runAtomically(call, inSteps);
-}
-
 /** The write of the target of a RENAME, and the value that the target had before the command. */
 interface TargetWrite {
   readonly context: VersionVector;

@@ -7,7 +7,7 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
-import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
+import { type CollectionKeys, onLeader, runAtomically } from '../access/collection-keys.ts';
 import { recordHitOrMiss } from '../access/key-access.ts';
 import type { Call } from '../call.ts';
 import { type Command, commandGroup, type Handler } from '../command.ts';
@@ -23,7 +23,6 @@ import {
   NO_SUCH_KEY,
   publishRename,
   renameInSteps,
-  runAtomicallyOr,
 } from './separate-steps.ts';
 
 /** COPY has more words only with the option DB. */
@@ -141,7 +140,7 @@ function renaming(mode: 'replace' | 'if-absent'): Handler {
   });
   return (call) => {
     if (call.transaction !== undefined) return renameOnLeader(call);
-    return runAtomicallyOr(call, () => renameInSteps(call, onlyIfAbsent));
+    return runAtomically(call, () => renameInSteps(call, onlyIfAbsent));
   };
 }
 
@@ -167,7 +166,7 @@ function copy(call: Call): MaybePromise<Reply> {
   if (keyspace === call.keyspace && from.equals(to)) return SAME_KEY_ERROR;
   const inSteps = () => copyInSteps(call, { keyspace, key: to, replaces });
   if (keyspace !== call.keyspace) return inSteps();
-  if (call.transaction === undefined) return runAtomicallyOr(call, inSteps);
+  if (call.transaction === undefined) return runAtomically(call, inSteps);
   return onLeader((_, keys) => {
     const isFound = hasSource(keys, from);
     recordHitOrMiss(call, from, isFound ? 'found' : 'missing');

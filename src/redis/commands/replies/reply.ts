@@ -141,6 +141,15 @@ export function map(entries: readonly (readonly [Reply, Reply])[]): Reply {
   return { kind: 'map', entries };
 }
 
+/** Returns the map whose keys and values alternate in `items`. */
+export function mapOfItems(items: readonly Reply[]): Reply {
+  const entries: [Reply, Reply][] = [];
+  for (let at = 0; at < items.length; at += 2) {
+    entries.push([items[at] as Reply, items[at + 1] as Reply]);
+  }
+  return map(entries);
+}
+
 /** Returns the items of pairs in one array. Array.flat() is not optimized by V8. */
 export function flatten(pairs: readonly Reply[]): Reply[] {
   const items: Reply[] = [];

@@ -13,6 +13,7 @@ import {
   isError,
   isNode,
   lineWithBytes,
+  mapOfItems,
   type Reply,
   type ReplyNode,
 } from '../replies/reply.ts';
@@ -161,11 +162,7 @@ export function toReply(value: ScriptValue): Reply {
     return value.isCounted && isError(reply) ? { ...reply, isCounted: true } : reply;
   }
   const items = value.items.map(toReply);
-  if (value.kind === 'set') return { kind: 'set', items };
-  const entries: (readonly [Reply, Reply])[] = [];
-  for (let at = 0; at < items.length; at += 2)
-    entries.push([items[at] as Reply, items[at + 1] as Reply]);
-  return { kind: 'map', entries };
+  return value.kind === 'set' ? { kind: 'set', items } : mapOfItems(items);
 }
 
 function textToReply({ kind, text }: ScriptText): Reply {

@@ -2,7 +2,7 @@
 
 import { STEP_ELEMENTS, type Steps } from '../../../parts/datatypes/steps.ts';
 import type { Printed } from '../../../parts/search/aggregate/row-printer.ts';
-import { map, type Reply, simple } from '../replies/reply.ts';
+import { map, mapOfItems, type Reply, simple } from '../replies/reply.ts';
 import { encodeItems, type Recipient, wrapResults } from './search-replies.ts';
 
 /** Converting this many bytes counts as much as one value. */
@@ -93,10 +93,6 @@ class ReplyBuilder {
 }
 
 function toPlainReply(replies: readonly Reply[], kind: 'map' | 'set' | undefined): Reply {
-  if (kind !== 'map') return kind === 'set' ? { kind, items: replies } : replies;
-  const entries: [Reply, Reply][] = [];
-  for (let at = 0; at < replies.length; at += 2) {
-    entries.push([replies[at] as Reply, replies[at + 1] as Reply]);
-  }
-  return map(entries);
+  if (kind === 'map') return mapOfItems(replies);
+  return kind === 'set' ? { kind, items: replies } : replies;
 }

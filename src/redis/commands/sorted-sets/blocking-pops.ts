@@ -4,12 +4,12 @@ import { stepsOf } from '../../../parts/datatypes/steps.ts';
 import { block, updateOrWait } from '../access/blocking.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
 import { onLeader } from '../access/collection-keys.ts';
-import { parseTimeoutSeconds } from '../arguments.ts';
+import { parseMultiPop, parseTimeoutSeconds } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { BLOCKING } from '../trait-families.ts';
-import { parseZmpop, popScored, popWithKey, type ScoreEnd } from './pops.ts';
+import { popScored, popWithKey, SCORE_ENDS, type ScoreEnd } from './pops.ts';
 import { pairOf } from './sorted-set-keys.ts';
 
 const POPS = oneKey('RW access delete');
@@ -57,10 +57,10 @@ export const SORTED_SET_WAITS = commandGroup('sorted-set', [
     since: '7.0.0',
     complexity: 'O(log N) for each returned member',
     run: onLeader((call, keys) => {
-      const pop = parseZmpop(call.args, 2);
+      const pop = parseMultiPop(call.args, 2, SCORE_ENDS);
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
-      const key = firstExisting(call, keys, pop.keys);
-      if (key === undefined) return block(call, keys, { keys: waitedSets(pop.keys), timeoutMs });
+      const key = firstExisting(call, keys, pop.sources);
+      if (key === undefined) return block(call, keys, { keys: waitedSets(pop.sources), timeoutMs });
       return popWithKey(call, keys, key, pop);
     }),
   },

@@ -9,7 +9,7 @@ import {
   stepsOf,
 } from '../../../parts/datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
-import { failSyntax, optionOf, parseAtLeast, parseCount, parseKeyCount } from '../arguments.ts';
+import { failSyntax, type MultiPop, parseCount, parseMultiPop } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import type { Row } from '../command.ts';
 import { countedKeys, oneKey } from '../key-specs.ts';
@@ -18,13 +18,8 @@ import type { Reply } from '../replies/reply.ts';
 import { KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { FAST_WRITE, pairOf, SLOW_WRITE, scoredReply, updateSortedSet } from './sorted-set-keys.ts';
 
-export type ScoreEnd = 'min' | 'max';
-
-export interface Zmpop {
-  readonly keys: readonly Buffer[];
-  readonly end: ScoreEnd;
-  readonly count: number;
-}
+export const SCORE_ENDS = ['min', 'max'] as const;
+export type ScoreEnd = (typeof SCORE_ENDS)[number];
 
 /** Removes up to `count` members and publishes the event. Returns none for a missing key. */
 export function popScored(
@@ -45,23 +40,12 @@ export function popScored(
   });
 }
 
-/** Parses `numkeys key [key ...] <MIN | MAX> [COUNT count]`, from the argument `countAt` on. */
-export function parseZmpop(args: readonly Buffer[], countAt: number): Zmpop {
-  const endAt = countAt + 1 + parseKeyCount(args[countAt]);
-  const end = optionOf(args[endAt]);
-  if (end !== 'min' && end !== 'max') failSyntax();
-  const hasCount = optionOf(args[endAt + 1]) === 'count' && endAt + 2 < args.length;
-  const count = hasCount ? parseAtLeast(args[endAt + 2], 1, 'count should be greater than 0') : 1;
-  if (args.length > endAt + (hasCount ? 3 : 1)) failSyntax();
-  return { keys: args.slice(countAt + 1, endAt), end, count };
-}
-
 /** Pops from a key that exists, and returns the reply of ZMPOP. */
 export function* popWithKey(
   call: Call,
   keys: CollectionKeys,
   key: Buffer,
-  pop: Zmpop,
+  pop: MultiPop<ScoreEnd>,
 ): Steps<Reply> {
   const popped = yield* stepsOf(popScored(keys, key, pop.end, pop.count));
   const slice = (start: number, end: number) => popped.slice(start, end).map(pairOf);
@@ -110,8 +94,8 @@ export const POP_ROWS: readonly Row[] = [
     summary: 'Removes and returns members at one end of the first sorted set that exists.',
     since: '7.0.0',
     run: onLeader((call, keys) => {
-      const pop = parseZmpop(call.args, 1);
-      const key = pop.keys.find((each) => keys.update(each, 'zset') !== undefined);
+      const pop = parseMultiPop(call.args, 1, SCORE_ENDS);
+      const key = pop.sources.find((each) => keys.update(each, 'zset') !== undefined);
       return key === undefined ? { kind: 'null-array' } : popWithKey(call, keys, key, pop);
     }),
   },

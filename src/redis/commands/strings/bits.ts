@@ -14,6 +14,8 @@ import {
 } from '../../../parts/datatypes/strings/bits.ts';
 import { evaluateEdit, validateEdit } from '../../../parts/datatypes/strings/edit.ts';
 import { type StringBytes, viewString } from '../../../parts/datatypes/strings/excerpt.ts';
+import { bitOffset } from '../../../parts/datatypes/strings/ranges.ts';
+import { runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
 import { stringOf } from '../access/outcome-replies.ts';
@@ -22,7 +24,7 @@ import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { MANY_ARGUMENTS_MAX } from '../command-size.ts';
 import { oneKey } from '../key-specs.ts';
-import { combineInSteps, runAtomicallyOr } from '../keys/separate-steps.ts';
+import { combineInSteps } from '../keys/separate-steps.ts';
 import {
   isFailedWrite,
   NOT_AN_INTEGER,
@@ -41,7 +43,6 @@ const RANGE = '[start [end [BYTE | BIT]]]';
 const GET = 'GET encoding offset';
 const WRITES = 'SET encoding offset value | INCRBY encoding offset increment';
 const BIT_OFFSET_REFUSED = error('ERR bit offset is not an integer or out of range');
-const STRING_BITS_MAX = 2n ** 32n;
 
 export const BIT_COMMANDS = commandGroup('bitmap', [
   {
@@ -67,12 +68,10 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     summary: 'Returns one bit of a value; 0 beyond its end.',
     since: '2.2.0',
     run(call) {
-      const offset = integer64(call.args[2]);
-      if (offset === undefined || offset < 0n || offset >= STRING_BITS_MAX) {
-        return BIT_OFFSET_REFUSED;
-      }
-      const position = Number(offset / 8n);
-      const bit = Number(offset % 8n);
+      const offset = bitOffset(call.args[2]);
+      if (offset === undefined) return BIT_OFFSET_REFUSED;
+      const position = Math.floor(offset / 8);
+      const bit = offset % 8;
       const ranges = [{ start: position, end: position }];
       return new KeyAccess(call).readRanges(call.args[1] as Buffer, ranges, (found) => {
         return (((viewString(found).at(position) ?? 0) << bit) & 0x80) >> 7;
@@ -279,7 +278,7 @@ function combineValues(call: Call): MaybePromise<Reply> {
   const sources = args.slice(3);
   if (call.transaction === undefined && sources.some((key) => key.equals(target))) {
     const inSteps = () => combineIntoSource(call, new BitOperation(operator));
-    return runAtomicallyOr(call, inSteps).catch((thrown) => {
+    return runAtomically(call, inSteps).catch((thrown) => {
       // The sources may be larger than what a transaction can read.
       if (!hasCode(thrown, 'VALUE_TOO_LARGE')) throw thrown;
       return inSteps();

@@ -52,9 +52,7 @@ export async function longestCommonSubsequence(
     const slices = new TimeSlices(environment.clock, transaction);
     return replyOf(a, b, await computeLengths(a, b, slices), options);
   };
-  if (cells <= CELLS_PER_STEP) return compare();
-  // A node computes only one large table at a time.
-  return environment.work.enqueue('lcs', compare);
+  return cells <= CELLS_PER_STEP ? compare() : environment.work.lcsTables.run(compare);
 }
 
 function replyOf(a: Buffer, b: Buffer, lengths: Uint16Array, options: LcsOptions): Reply {
