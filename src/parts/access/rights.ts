@@ -265,7 +265,7 @@ function commandRightsOf(selector: Selector, catalog: CommandCatalog): CommandRi
 }
 
 function commandsOfRule(rule: string, catalog: CommandCatalog): readonly string[] {
-  const names = commandsBySubject(catalog).get(rule.slice(1)) ?? [];
+  const names = indexes.getOrInsertComputed(catalog, commandsBySubject).get(rule.slice(1)) ?? [];
   // WAIT is in @blocking in Redis 8 and Valkey, but not in Redis 7. The stricter reading applies.
   return rule === '-@blocking' ? [...names, 'wait'] : names;
 }
@@ -296,14 +296,11 @@ const indexes = new WeakMap<CommandCatalog, ReadonlyMap<string, readonly string[
 
 /** Maps the subject of a rule (a category, a command or a subcommand) to its commands. */
 function commandsBySubject(catalog: CommandCatalog): ReadonlyMap<string, readonly string[]> {
-  const known = indexes.get(catalog);
-  if (known !== undefined) return known;
   const index = new Map<string, string[]>();
   for (const [name, categories] of catalog.categories) {
     for (const subject of new Set([name, ...name.split('|', 1), ...categories])) {
-      index.set(subject, [...(index.get(subject) ?? []), name]);
+      index.getOrInsert(subject, []).push(name);
     }
   }
-  indexes.set(catalog, index);
   return index;
 }

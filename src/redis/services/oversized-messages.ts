@@ -4,7 +4,7 @@
 //
 //   reference   u8 3 │ varint node number │ varint id │ varint length
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, NO_BYTES } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { SharedBudget } from '../../base/shared-budget.ts';
@@ -26,7 +26,6 @@ export const FETCH_PART = new PeerCall('fetch-message-part', {
 });
 const PART_BYTES = 4 * 1024 * 1024;
 const PART_TIMEOUT_MS = 5_000;
-const NOTHING = Buffer.alloc(0);
 const FIX = 'Nothing was done. Retry the request, or send less at a time.';
 
 export function isReference(payload: Payload): payload is Buffer {
@@ -38,7 +37,7 @@ export class OversizedMessages {
 
   constructor(servers: ServerLink) {
     servers.handle(FETCH_PART, ({ id, offset }) => {
-      return this.#offered.get(id)?.subarray(offset, offset + PART_BYTES) ?? NOTHING;
+      return this.#offered.get(id)?.subarray(offset, offset + PART_BYTES) ?? NO_BYTES;
     });
   }
 

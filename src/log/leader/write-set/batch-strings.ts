@@ -2,6 +2,7 @@
 // into pages (datatypes/strings/paged-string.ts), and later edits rewrite only the pages that they
 // change. Any other write that needs the value gets it whole, and stores it whole.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { newestLive } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { type Decision, defaultExpiry } from '../../../dynamo/objects/change.ts';
@@ -21,11 +22,7 @@ import {
   isPatch,
   listReadRanges,
 } from '../../../parts/datatypes/strings/edit.ts';
-import {
-  EMPTY,
-  type NextValue,
-  type PatchTarget,
-} from '../../../parts/datatypes/strings/edited.ts';
+import type { NextValue, PatchTarget } from '../../../parts/datatypes/strings/edited.ts';
 import { viewString } from '../../../parts/datatypes/strings/excerpt.ts';
 import { LARGE_STRING_BYTES, PagedString } from '../../../parts/datatypes/strings/paged-string.ts';
 import type { BatchPages } from './batch-pages.ts';
@@ -85,7 +82,7 @@ export class BatchStrings implements PageSource {
     const pages = this.pagesOf(key, envelope?.id ?? NO_PAGES);
     this.#pages.writeSet.checkSpace(pages.slot);
     const patch = (target: PatchTarget) => {
-      if (envelope === undefined) target.set(stored?.value ?? EMPTY, 0);
+      if (envelope === undefined) target.set(stored?.value ?? NO_BYTES, 0);
       next.patch?.(target);
     };
     const string = envelope === undefined ? PagedString.EMPTY : new PagedString(envelope.head);

@@ -206,7 +206,8 @@ class RegexParser {
     if (sign !== undefined) {
       const name = longName ?? (letter as string);
       const isNegated = (sign === 'P') !== name.includes('!=');
-      return `\\${isNegated ? 'P' : 'p'}{${this.#findProperty(name)}}`;
+      const property = this.#properties.getOrInsertComputed(name, () => this.#findProperty(name));
+      return `\\${isNegated ? 'P' : 'p'}{${property}}`;
     }
     const digits = this.#match(CODE_POINT)?.slice(1).join('');
     if (digits !== undefined) return `\\u{${digits}}`;
@@ -229,8 +230,6 @@ class RegexParser {
 
   /** Redis ignores the case of a property, and accepts a script without `Script=`. */
   #findProperty(name: string): string {
-    const known = this.#properties.get(name);
-    if (known !== undefined) return known;
     this.#onPattern(name);
     const exact = name.replace(/!=|:/, '=').replace(/[ -]/g, '_');
     const capitalized = exact
@@ -239,14 +238,13 @@ class RegexParser {
     const value = capitalized.slice(capitalized.indexOf('=') + 1);
     const key = exact.slice(0, exact.indexOf('=') + 1).toLowerCase();
     const spellings = [exact, capitalized, `${key || 'sc='}${value}`];
-    const property =
+    return (
       (/^[\w=]{1,64}$/.test(exact) ? spellings.find(isProperty) : undefined) ??
       refuseUnsupported(
         `the Unicode class ${escapeControls(name.slice(0, 64))}`,
         'Name a category, a script or a binary property as Unicode spells it.',
-      );
-    this.#properties.set(name, property);
-    return property;
+      )
+    );
   }
 
   #createLeaf(kind: 'character' | 'assertion', source: string): RegexNode {

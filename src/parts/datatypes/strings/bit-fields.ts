@@ -48,9 +48,7 @@ export function editBitField(
   before: ValueBefore | undefined,
 ): EditResult {
   if (before !== undefined) return applyOperations(words, before);
-  const result = resultsWithoutValue.get(words) ?? applyOperations(words, undefined);
-  resultsWithoutValue.set(words, result);
-  return result;
+  return resultsWithoutValue.getOrInsertComputed(words, () => applyOperations(words, undefined));
 }
 
 /** Returns the bytes that BITFIELD reads. */

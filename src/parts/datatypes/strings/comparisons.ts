@@ -1,7 +1,8 @@
 // Implements the conditions IFEQ, IFNE, IFDEQ and IFDNE, and SET with such a condition.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import type { EditResult, NextValue, ValueBefore } from './edited.ts';
-import { EMPTY, errorResult, malformedResult, replyOnlyResult } from './edited.ts';
+import { errorResult, malformedResult, replyOnlyResult } from './edited.ts';
 import { xxh3 } from './xxh3.ts';
 
 /** Maximum size of a new value and an operand that travel to another node in one message. */
@@ -44,14 +45,14 @@ export function setIf(words: readonly Buffer[], before: ValueBefore | undefined)
   const next = parseReplacement(words);
   const name = words[2]?.toString('latin1') ?? '';
   if (next === undefined || !isComparison(name)) return malformedResult('ERR syntax error');
-  const holds = compare({ name, operand: words[3] ?? EMPTY }, before?.value);
+  const holds = compare({ name, operand: words[3] ?? NO_BYTES }, before?.value);
   if (holds === 'bad-digest') return errorResult(BAD_DIGEST);
   return holds ? { answer: 1, next } : replyOnlyResult(0);
 }
 
 /** Returns what setIf() writes if its comparison holds, or undefined for malformed arguments. */
 export function parseReplacement(words: readonly Buffer[]): NextValue | undefined {
-  const value = words[0] ?? EMPTY;
+  const value = words[0] ?? NO_BYTES;
   const expiry = words[1]?.toString('latin1') ?? '';
   if (!EXPIRY.test(expiry) || Number(expiry) > Number.MAX_SAFE_INTEGER) return undefined;
   const expiresAt = expiry === 'keep' || expiry === 'default' ? expiry : Number(expiry);

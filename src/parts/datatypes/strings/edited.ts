@@ -6,8 +6,6 @@ import type { StringBytes, StringValue } from './excerpt.ts';
 /** Maximum string length. Redis rejects a longer string (proto-max-bulk-len). */
 export const STRING_BYTES_MAX = 512 * 1024 * 1024;
 
-export const EMPTY = Buffer.alloc(0);
-
 /** Returns a result that replies without writing anything. */
 export function replyOnlyResult(answer: EditReply): EditResult {
   return { answer, next: undefined };

@@ -2,6 +2,7 @@
 // instead of the whole value, so that a large string is neither assembled nor sent.
 
 import { assert } from '../../../base/assert.ts';
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { bisect } from '../../../base/lists/bisect.ts';
 
 /** Both ends are inclusive, and a negative index counts from the end, as in GETRANGE. */
@@ -72,11 +73,9 @@ export function countBytes(extents: readonly Extent[]): number {
   return extents.reduce((sum, { from, to }) => sum + to - from, 0);
 }
 
-const MISSING = Buffer.alloc(0);
-
 /** Returns the bytes of a value at their offsets in the whole string. A missing value is empty. */
 export function viewString(found: StringValue | undefined): StringBytes {
-  if (found === undefined) return MISSING;
+  if (found === undefined) return NO_BYTES;
   return found.excerpt === undefined ? found.value : new ExcerptBytes(found.value, found.excerpt);
 }
 

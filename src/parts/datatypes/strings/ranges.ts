@@ -1,9 +1,9 @@
 // Implements APPEND, SETRANGE and SETBIT.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { EditResult, ValueBefore } from './edited.ts';
 import {
-  EMPTY,
   malformedResult,
   NOT_AN_INTEGER,
   patchedResult,
@@ -18,7 +18,10 @@ const BAD_BIT_OFFSET = malformedResult('ERR bit offset is not an integer or out 
 const BAD_BIT = malformedResult('ERR bit is not an integer or out of range');
 
 /** Applies APPEND. The only argument is the bytes to append. */
-export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBefore): EditResult {
+export function appendBytes(
+  [tail = NO_BYTES]: readonly Buffer[],
+  before?: ValueBefore,
+): EditResult {
   const old = viewString(before);
   const length = old.length + tail.length;
   if (length > STRING_BYTES_MAX) return TOO_LONG;
@@ -26,7 +29,10 @@ export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBef
 }
 
 /** Applies SETRANGE. The arguments are an offset and the bytes to write there. */
-export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueBefore): EditResult {
+export function setRange(
+  [at, bytes = NO_BYTES]: readonly Buffer[],
+  before?: ValueBefore,
+): EditResult {
   const offset = integer64(at);
   if (offset === undefined) return malformedResult(NOT_AN_INTEGER);
   if (offset < 0n) return BAD_OFFSET;

@@ -1,6 +1,7 @@
 // SORT and SORT_RO. Text is compared byte by byte, as Redis does in the C locale.
 
 import { assert } from '../../../base/assert.ts';
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { type CollectionType, forSingleValues } from '../../../base/data-types.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { Collection } from '../../../parts/datatypes/collection.ts';
@@ -44,7 +45,6 @@ interface SortOptions {
   target?: Buffer;
 }
 
-const EMPTY = Buffer.alloc(0);
 const NOT_A_NUMBER = "One or more scores can't be converted into double";
 const SYNTAX = 'key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]';
 const SHARED = {
@@ -173,7 +173,7 @@ function* sort(call: Call, keys: CollectionKeys, options: SortOptions): Steps<Re
     yield* forEachRange(count, (start, end) => {
       list.push(
         'right',
-        results.slice(start, end).map((result) => result ?? EMPTY),
+        results.slice(start, end).map((result) => result ?? NO_BYTES),
       );
     });
     keys.publish('sortstore', target);

@@ -14,7 +14,7 @@
 //   reply that is encoded already                  bytes RESP2 │ bytes RESP3
 
 import { assert } from '../../../base/assert.ts';
-import { type ByteReader, type ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes, NO_BYTES } from '../../../base/bytes.ts';
 import { isArray, isNode, OK, type Reply, type ReplyNode } from './reply.ts';
 
 const TYPE = {
@@ -42,7 +42,6 @@ const TYPE = {
 } as const;
 /** A script's reply nests at most 1,000 tables, and a few arrays may surround it. */
 const DEPTH_MAX = 1_100;
-const NOTHING = Buffer.alloc(0);
 
 /** Writes a complete reply, which must not be streamed or a push. */
 export function writeReply(w: ByteWriter, reply: Reply): void {
@@ -84,7 +83,7 @@ function writeNode(w: ByteWriter, reply: ReplyNode): void {
     case 'error': {
       const isCounted = reply.kind === 'error' && reply.isCounted;
       writeText(w, isCounted ? TYPE.countedError : TYPE[reply.kind], reply.text);
-      w.bytes(reply.encoded ?? NOTHING);
+      w.bytes(reply.encoded ?? NO_BYTES);
       break;
     }
     case 'map':
@@ -116,7 +115,7 @@ function writeNode(w: ByteWriter, reply: ReplyNode): void {
     case 'encoded-span':
       w.u8(TYPE.encoded);
       w.bytes(reply.bytes.subarray(reply.from, reply.to));
-      w.bytes(NOTHING);
+      w.bytes(NO_BYTES);
       break;
     default:
       w.u8(TYPE[reply.kind]);

@@ -6,6 +6,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { printable } from '../../../base/byte-text.ts';
+import { asBuffer } from '../../../base/bytes.ts';
 import {
   allocateString,
   Closure,
@@ -93,10 +94,7 @@ export class CompiledScripts {
     const isLibrary = functionName !== undefined;
     const known = this.find(script);
     if (known !== undefined) return known;
-    const source = Buffer.from(text.buffer, text.byteOffset, text.length).toString(
-      'latin1',
-      luaFrom,
-    );
+    const source = asBuffer(text).toString('latin1', luaFrom);
     const options = { globals: GLOBALS.script, limits, randomState: 0 };
     const program = compile(source, isLibrary ? '@user_function' : '@user_script', options);
     if (program instanceof LuaError) {

@@ -3,6 +3,7 @@
 // already: short words recur, and long words are usually its arguments.
 
 import { CACHED_BYTES_MAX, toByteString } from '../../../base/byte-strings.ts';
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { FIRST_KEY_AT } from './script-cache.ts';
 import type { ScriptInput } from './script-engine.ts';
 
@@ -13,7 +14,6 @@ const CACHED_WORDS = 1_024;
 /** From this length on, a string of V8 may be a slice that keeps a large string alive. */
 const SLICE_LENGTH_MIN = 13;
 const SLAB_BYTES = 64 * 1024;
-const NO_BYTES: Buffer = Buffer.alloc(0);
 
 const cachedWords = new Array<string>(CACHED_WORDS).fill('');
 /** These buffers are views of the current slab, so the cache keeps no other memory alive. */

@@ -1,5 +1,6 @@
 // Commands on parts of values: APPEND, GETRANGE, SUBSTR, SETRANGE and LCS.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { STRING_BYTES_MAX } from '../../../parts/datatypes/strings/edited.ts';
 import { type ByteRange, viewString } from '../../../parts/datatypes/strings/excerpt.ts';
@@ -13,7 +14,6 @@ import { error, type Reply } from '../replies/reply.ts';
 import { ADDING_EDIT, KEY_EDIT, SEPARABLE, STRING_READ } from '../trait-families.ts';
 import { longestCommonSubsequence } from './lcs.ts';
 
-const EMPTY = Buffer.alloc(0);
 const NOT_STRINGS = error('ERR The specified keys must contain string values');
 
 function rangeRow(name: string, summary: string, since: string): Row {
@@ -38,7 +38,7 @@ function rangeRow(name: string, summary: string, since: string): Row {
         (found) => {
           const value = viewString(found);
           const range = isReversed(start, end) ? undefined : rangeOf(start, end, value.length);
-          return range === undefined ? EMPTY : value.subarray(range.from, range.to + 1);
+          return range === undefined ? NO_BYTES : value.subarray(range.from, range.to + 1);
         },
       );
     },

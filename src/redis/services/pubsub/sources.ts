@@ -150,24 +150,19 @@ export class Sources {
   }
 
   #sourceOf(node: number): Source {
-    let source = this.#sources.get(node);
-    if (source === undefined) {
-      source = {
-        node,
-        run: undefined,
-        acceptedNumber: 0,
-        activeTopics: NO_TOPICS,
-        heardMs: Number.NEGATIVE_INFINITY,
-        confirmedMs: Number.NEGATIVE_INFINITY,
-        hasEnded: false,
-        hasAskedOthers: false,
-        silence: undefined,
-        openRequestCount: 0,
-        doubt: undefined,
-      };
-      this.#sources.set(node, source);
-    }
-    return source;
+    return this.#sources.getOrInsertComputed(node, () => ({
+      node,
+      run: undefined,
+      acceptedNumber: 0,
+      activeTopics: NO_TOPICS,
+      heardMs: Number.NEGATIVE_INFINITY,
+      confirmedMs: Number.NEGATIVE_INFINITY,
+      hasEnded: false,
+      hasAskedOthers: false,
+      silence: undefined,
+      openRequestCount: 0,
+      doubt: undefined,
+    }));
   }
 
   /** Handles a batch of publications from another node. Throws BAD_BYTES. */

@@ -8,6 +8,7 @@
 // Leases are not stored, so a node that starts assumes that its previous run has just granted a
 // lease to every member.
 
+import { NO_BYTES } from '../../../base/bytes.ts';
 import { lengthenByDrift } from '../../../base/host/clock-drift.ts';
 import { type Clock, type Host, sleep } from '../../../base/host/host.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
@@ -48,7 +49,6 @@ const HONORED_MS = lengthenByDrift(LEASE_MS);
 /** The time that the revocation of an expired lease gets to arrive, as for a read lease. */
 const NOTICE_MS = 35;
 const RETRY_MS = 100;
-const NOTHING = Buffer.alloc(0);
 
 interface Grant {
   readonly node: number;
@@ -104,7 +104,7 @@ export class SubscriptionLeases {
     }
     this.#servers.prepareRevocation(node);
     this.#grants.set(run, { node, untilMs: nowMs + HONORED_MS });
-    const summary = knownVersion === this.#version ? NOTHING : this.#channels.summary();
+    const summary = knownVersion === this.#version ? NO_BYTES : this.#channels.summary();
     return { version: this.#version, summary };
   }
 

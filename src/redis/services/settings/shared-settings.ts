@@ -173,21 +173,15 @@ export class SharedSettings {
     await Promise.all(behind.map((number) => this.#exchangeWith(number)));
   }
 
-  #exchangeWith(number: number): Promise<void> {
-    const { servers } = this.#store;
+  async #exchangeWith(number: number): Promise<void> {
     const inSync = this.#inSync;
     const request = EXCHANGE_SETTINGS.encode(this.#registers.list());
-    return new Promise((resolve) => {
-      servers.requestFromNode(number, request, (response) => {
-        if (response !== undefined) {
-          inSync.add(number);
-          this.#firstRetriesLeft = 0;
-          this.#registers.merge(response);
-          this.#registers.isInformed = true;
-        }
-        resolve();
-      });
-    });
+    const response = await this.#store.servers.request(number, request);
+    if (response === undefined) return;
+    inSync.add(number);
+    this.#firstRetriesLeft = 0;
+    this.#registers.merge(response);
+    this.#registers.isInformed = true;
   }
 
   #apply(registers: readonly Register[]): void {

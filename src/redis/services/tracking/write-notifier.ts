@@ -11,7 +11,7 @@
 // all keys of all keyspaces (FLUSHDB). Actor 0 with a counter means that the replica expired at
 // that time.
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, NO_BYTES } from '../../../base/bytes.ts';
 import type { Clock, Host, Random, Timer } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { TickEndQueue } from '../../../base/tick-end-queue.ts';
@@ -83,7 +83,6 @@ const LEASE_MS = 5_000;
 export const FULL_INVALIDATION_INTERVAL_MS = 10_000;
 const MESSAGE_BYTES = 64 * 1024;
 const ALL_KEYSPACES = 255 as KeyspaceNumber;
-const NOTHING = Buffer.alloc(0);
 
 export function isExpiry({ actor, counter }: CopyChange): boolean {
   return actor === 0 && counter !== 0;
@@ -207,7 +206,7 @@ export class WriteNotifier {
     if (this.#watchers.size === 0) return;
     if (this.#changes.length === 0) this.#tickEnd.add();
     this.#changes.u8(change?.keyspace ?? ALL_KEYSPACES);
-    this.#changes.bytes(change?.key ?? NOTHING);
+    this.#changes.bytes(change?.key ?? NO_BYTES);
     this.#changes.varint(change?.actor ?? 0);
     this.#changes.varint(change?.counter ?? 0);
     if (this.#changes.length >= MESSAGE_BYTES) this.#send();
