@@ -110,10 +110,10 @@ test('adding a present member changes a set, and a pop records its members', () 
 test('a sorted set records an unchanged score, but no member that a condition skips', () => {
   const { collection, listEdits } = open('zset', [elementFrom('a', '1'), elementFrom('b', '2')]);
   const set = new SortedSet(collection);
-  set.add(bytes('a'), 1);
-  set.add(bytes('a'), 0, { direction: 'greater' });
-  set.add(bytes('b'), 9, { only: 'new' });
-  set.add(bytes('b'), 1, { isIncrement: true });
+  set.addAll([{ member: bytes('a'), score: 1 }]);
+  set.addAll([{ member: bytes('a'), score: 0 }], { direction: 'greater' });
+  set.addAll([{ member: bytes('b'), score: 9 }], { only: 'new' });
+  set.addAll([{ member: bytes('b'), score: 1 }], { isIncrement: true });
   set.removeRange({ start: 0, end: 1 });
   deepEqual(listEdits(), ['written a', 'incremented b', 'removed a']);
 });

@@ -84,7 +84,10 @@ export function mergeableTypeOf(value: Buffer): MergeableType | undefined {
 
 /** Returns the elements of a mergeable value in their order. They may be views of the value. */
 export function elementsOf(value: Buffer): Element[] {
-  const collection = open(value);
+  return listElements(open(value));
+}
+
+export function listElements(collection: Collection): Element[] {
   return conversionOf(collection).list(collection);
 }
 
@@ -121,7 +124,7 @@ function elementAt(entry: LazyEntry, skipped: number): Element {
   return { name: entry.key(skipped), value: entry.value() };
 }
 
-export function encodeScore(score: number): Buffer {
+function encodeScore(score: number): Buffer {
   return Buffer.from(String(score).replace('Infinity', 'inf'), 'latin1');
 }
 

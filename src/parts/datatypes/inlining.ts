@@ -3,17 +3,9 @@
 // so a command can refuse its source before it writes a key.
 
 import { assert } from '../../base/assert.ts';
-import { badBytes, NO_BYTES } from '../../base/bytes.ts';
+import { badBytes } from '../../base/bytes.ts';
 import { Collection } from './collection.ts';
-import type { CollectionPart } from './collection-part.ts';
-import { partsOf } from './content.ts';
-import {
-  type Element,
-  encodeScore,
-  isMergeableType,
-  mergeableTypeOf,
-  valueOfElements,
-} from './elements.ts';
+import { isMergeableType, listElements, mergeableTypeOf, valueOfElements } from './elements.ts';
 import { decodeValue, typeOfValue } from './envelope.ts';
 import { ABSENT_PAGES, type PageNumber } from './tree/pages.ts';
 import { ELEMENT_BYTES_MAX } from './unpaged-heads.ts';
@@ -53,12 +45,5 @@ export function inlineCollection(
     return bytes;
   };
   const collection = new Collection(head, { ...ABSENT_PAGES, read, prefetch: () => true });
-  return valueOfElements(head.type, Array.from(partsOf(collection), toElement));
-}
-
-function toElement(part: CollectionPart): Element {
-  if (part.kind === 'field') return { name: part.field, value: part.value };
-  if (part.kind === 'member') return { name: part.member, value: encodeScore(part.score) };
-  assert(part.kind === 'element', 'the other parts belong to streams');
-  return { name: part.value, value: NO_BYTES };
+  return valueOfElements(head.type, listElements(collection));
 }

@@ -46,17 +46,11 @@ export class List {
     this.#updateEncoding();
   }
 
-  /** Removes up to `count` elements, and returns them in the order in which they were removed. */
-  pop(end: ListEnd, count: number): Buffer[] {
-    if (count === 1 && this.length > 0) {
-      // A single element needs only one descent.
-      const { value } = this.#tree.removeAt(end === 'left' ? 0 : this.length - 1) as Entry;
-      this.#updateEncoding();
-      return [value];
-    }
-    const popped = this.sliceFrom(end, 0, count);
-    this.drop(end, count);
-    return popped;
+  /** Removes and returns an element of a list that is not empty. It needs only one descent. */
+  pop(end: ListEnd): Buffer {
+    const { value } = this.#tree.removeAt(end === 'left' ? 0 : this.length - 1) as Entry;
+    this.#updateEncoding();
+    return value;
   }
 
   /** Returns the elements from `start` to before `stop`, both counted from one end. */

@@ -38,8 +38,12 @@ test('a list behaves like an array', async () => {
         const values = Array.from({ length: count }, (_, at) => `${(value * at) % 4}`);
         list.push(from, values.map(text));
         model.unshift(...values.reverse());
-      } else if (kind === 2) deepEqual(list.pop(from, count).map(String), model.splice(0, count));
-      else if (kind === 3) {
+      } else if (kind === 2 && count === 1 && model.length > 0) {
+        deepEqual(String(list.pop(from)), model.shift());
+      } else if (kind === 2) {
+        deepEqual(list.sliceFrom(from, 0, count).map(String), model.splice(0, count));
+        list.drop(from, count);
+      } else if (kind === 3) {
         let removed = 0;
         model = model.filter((each) => each !== `${value}` || removed > count || !++removed);
         equal(finish(list.remove(text(value), from, count + 1)), removed);

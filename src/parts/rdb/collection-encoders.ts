@@ -4,7 +4,7 @@
 import { type CollectionType, forSingleValues } from '../../base/data-types.ts';
 import { type CollectionPart, expiryOf, type PartOf } from '../datatypes/collection-part.ts';
 import { encodeModuleValue } from './module-data.ts';
-import { encodeStream, writtenGenerationOf } from './rdb-stream.ts';
+import { encodeStream, encodeTime, writtenGenerationOf } from './rdb-stream.ts';
 import { encodeLength, encodeString } from './rdb-string.ts';
 import { WORD_BYTES } from './rdb-types.ts';
 
@@ -42,11 +42,7 @@ function* encodeElements(typeByte: number, parts: readonly PartOf<'element'>[]):
 function* encodeHash(parts: readonly PartOf<'field'>[]): Pieces {
   const firstMs = firstExpiryOf(parts);
   yield Buffer.of(firstMs === undefined ? HASH : HASH_WITH_EXPIRIES);
-  if (firstMs !== undefined) {
-    const time = Buffer.allocUnsafe(WORD_BYTES);
-    time.writeBigInt64LE(BigInt(firstMs));
-    yield time;
-  }
+  if (firstMs !== undefined) yield encodeTime(firstMs);
   yield encodeLength(parts.length);
   for (const { field, value, expiresAt } of parts) {
     if (firstMs !== undefined) {

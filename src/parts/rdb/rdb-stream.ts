@@ -170,7 +170,7 @@ function encodeIdAsLengths(id: StreamId): Buffer[] {
   return splitId(id).map(encodeLength);
 }
 
-function encodeTime(ms: number): Buffer {
+export function encodeTime(ms: number): Buffer {
   const bytes = Buffer.alloc(8);
   bytes.writeBigInt64LE(BigInt(ms));
   return bytes;

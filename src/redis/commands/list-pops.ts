@@ -46,9 +46,9 @@ function firstList(call: Call, keys: CollectionKeys, sources: readonly Buffer[])
 function popOne(call: Call, keys: CollectionKeys, { sources, end }: Omit<Pop, 'count'>) {
   const found = firstList(call, keys, sources);
   if (found === undefined) return undefined;
-  const [element] = found.list.pop(end, 1);
+  const element = found.list.pop(end);
   keys.publish(end === 'left' ? 'lpop' : 'rpop', found.key);
-  return [found.key, element as Buffer] as const;
+  return [found.key, element] as const;
 }
 
 /** Pops from the first list that exists, and returns its key and the reply with the elements. */
@@ -123,11 +123,11 @@ function move(call: Call, keys: CollectionKeys, [from, to]: readonly [ListEnd, L
   const source = updateOrWait(call, keys, { key, type: 'list' });
   if (source === undefined) return undefined;
   const destination: Collection = keys.updateOrCreate(target, 'list');
-  const elements = listOf(call, source).pop(from, 1);
-  listOf(call, destination).push(to, elements);
+  const element = listOf(call, source).pop(from);
+  listOf(call, destination).push(to, [element]);
   keys.publish(to === 'left' ? 'lpush' : 'rpush', target);
   keys.publish(from === 'left' ? 'lpop' : 'rpop', key);
-  return elements[0];
+  return element;
 }
 
 function moveRows(name: string, { hasEnds, since }: { hasEnds: boolean; since: string[] }): Row[] {

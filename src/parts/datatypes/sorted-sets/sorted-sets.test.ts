@@ -103,9 +103,12 @@ test('a long range is removed in a few writes, and later writes clean the index'
     ]);
     assert.equal(set.deleteAll([memberOf(200)]), 0);
     assert.deepEqual(scanAll(set), elements.toSpliced(100, 4500).map(text).sort());
-    assert.deepEqual(set.add(memberOf(300), 5, { isIncrement: true }), { kind: 'added', score: 5 });
+    const outcomes = set.addAll([{ member: memberOf(300), score: 5 }], { isIncrement: true });
+    assert.deepEqual(outcomes, [{ kind: 'added', score: 5 }]);
   });
-  for (let score = 0; score < 9000 / 8; score++) use((set) => set.add(memberOf(0), -1 - score));
+  for (let score = 0; score < 9000 / 8; score++) {
+    use((set) => set.addAll([{ member: memberOf(0), score: -1 - score }]));
+  }
   use((_, collection) => assert.equal(collection.tree(1).count, 4501));
   check();
 });

@@ -93,10 +93,6 @@ export class SortedSet {
     return score === undefined ? undefined : this.#order.rank(orderKey(score, member));
   }
 
-  add(member: Buffer, score: number, options: AddOptions = {}): AddOutcome {
-    return this.addAll([{ member, score }], options)[0]!;
-  }
-
   addAll(elements: readonly Scored[], options: AddOptions = {}): AddOutcome[] {
     const isBatch = elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex;
     let outcomes = isBatch ? this.#addDistinct(elements, options) : undefined;

@@ -41,7 +41,7 @@ test('disconnected clients are removed from a key that others keep reading', asy
     if (session.id > 0) tracking.stop(session);
   }
   tracking.news.stop();
-  ok(tracking.readersOf(keyspace, key) <= 4);
+  ok(tracking.sizes().items <= 4);
 });
 
 test('a BCAST client is notified every time that changes may have been missed', async () => {

@@ -132,11 +132,6 @@ export class Tracking {
     return { keys: this.#readers.size, items: this.#itemCount, prefixes: new Set(prefixes).size };
   }
 
-  /** Returns the number of recorded readers of a key. */
-  readersOf(keyspace: KeyspaceNumber, key: Buffer): number {
-    return idsOf(this.#readers.get(nameOf(keyspace, key))).length;
-  }
-
   /** Whether a connection of this node can be the target of a redirect. */
   isConnected(id: number): boolean {
     const target = this.#sessionOf(id);
