@@ -246,16 +246,3 @@ export const DECLINED = new Error('the transaction must be submitted again');
 export function declineUnlessMayWait({ transaction }: Call): void {
   if (transaction?.mayWait === false) throw DECLINED;
 }
-
-/**
- * Aborts a transaction, or a script and the transaction that contains it. The client gets the
- * error's reply, and all writes and messages are discarded.
- */
-export class TransactionAborted extends Error {
-  readonly reply: Reply;
-
-  constructor(reply: Reply) {
-    super('the transaction was aborted');
-    this.reply = reply;
-  }
-}

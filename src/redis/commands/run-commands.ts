@@ -12,7 +12,6 @@ import {
   declineUnlessMayWait,
   type Environment,
   type Transaction,
-  TransactionAborted,
 } from './call.ts';
 import type { Command } from './command.ts';
 import { isScript, keysOf, sampleKeys, touchKeys, usesKeys } from './command-keys.ts';
@@ -23,6 +22,7 @@ import { checkPermission } from './permissions.ts';
 import { hasErrorCode, replyOfThrown } from './replies/error-replies.ts';
 import { isError, type Reply } from './replies/reply.ts';
 import { type ReplySize, ReplyTooLarge } from './replies/reply-size.ts';
+import { TransactionAborted } from './replies/transaction-aborted.ts';
 
 /** What all commands of a transaction share. */
 interface TransactionScope extends Transaction {

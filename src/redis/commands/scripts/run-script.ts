@@ -8,14 +8,9 @@
 
 import { sleep } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import {
-  type Call,
-  declineUnlessMayWait,
-  type Transaction,
-  TransactionAborted,
-  takeSeed,
-} from '../call.ts';
+import { type Call, declineUnlessMayWait, type Transaction, takeSeed } from '../call.ts';
 import { error, type Reply } from '../replies/reply.ts';
+import { TransactionAborted } from '../replies/transaction-aborted.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import {
   FIRST_KEY_AT,

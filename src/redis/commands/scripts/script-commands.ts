@@ -12,7 +12,6 @@ import {
   declineUnlessMayWait,
   type ScriptState,
   type Transaction,
-  TransactionAborted,
   withCommand,
 } from '../call.ts';
 import { fitsArity, isMessage, keysOf } from '../command-keys.ts';
@@ -28,6 +27,7 @@ import {
   replyOfThrown,
 } from '../replies/error-replies.ts';
 import { error, isError, type Reply } from '../replies/reply.ts';
+import { TransactionAborted } from '../replies/transaction-aborted.ts';
 import { runLoaded } from '../run-commands.ts';
 import { resolveTrait } from '../traits.ts';
 

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
 import { nodeClock } from '../../../base/host/node-clock.ts';
-import { TransactionAborted } from '../call.ts';
+import { TransactionAborted } from '../replies/transaction-aborted.ts';
 import { type RunningJob, SlowScripts } from './slow-scripts.ts';
 
 test('lua-time-limit raises the time limit of scripts, but does not lower it', async () => {

@@ -25,7 +25,6 @@ import {
   type Environment,
   type Permissions,
   type Transaction,
-  TransactionAborted,
   type TransactionKeys,
 } from '../call.ts';
 import {
@@ -44,6 +43,7 @@ import { abortedReply, hasErrorCode, replyOfFailure } from '../replies/error-rep
 import type { Reply } from '../replies/reply.ts';
 import { readReply } from '../replies/reply-codec.ts';
 import { ReplySize } from '../replies/reply-size.ts';
+import { TransactionAborted } from '../replies/transaction-aborted.ts';
 import {
   callsFunction,
   commandOf,
