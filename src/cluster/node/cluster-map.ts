@@ -398,8 +398,12 @@ export class ClusterMap implements ClusterView {
     return this.gossip.heartbeat(member).load;
   }
 
+  areAllAlive(): boolean {
+    return this.present.every((member) => this.isAlive(member));
+  }
+
   countAlive(): number {
-    return this.present.filter((member) => this.isAlive(member)).length;
+    return this.listAlive().length;
   }
 
   /** Whether gossip shows that the member is running. Its heartbeat is then current. */

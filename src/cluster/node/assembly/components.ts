@@ -209,7 +209,7 @@ export class Components {
     });
     this.search = this.#createSearch(options);
     this.keyspaceChanges = this.#createKeyspaceChanges(store);
-    this.firstDecision = new FirstDecision(context, map, this.control.controller);
+    this.firstDecision = new FirstDecision(this.control.context);
     this.keyspaceEraser = this.#createKeyspaceEraser();
     this.swapper = this.#createSwapper();
     const servesReads = () => store.served().reads !== 'none';
@@ -438,20 +438,14 @@ export class Components {
   }
 
   #createSwapper(): DatabaseSwapper {
-    return new DatabaseSwapper({
-      host: this.host,
-      map: this.map,
-      controller: this.control.controller,
-      learner: this.learner,
-      servers: this.servers,
-    });
+    const { context, control, learner, servers } = this;
+    return new DatabaseSwapper({ ...control.context, learner, servers, random: context.random });
   }
 
   #createKeyspaceEraser(): KeyspaceEraser {
     return new KeyspaceEraser({
+      ...this.control.context,
       context: this.context,
-      map: this.map,
-      controller: this.control.controller,
       flush: (keyspace, isWanted) => this.keyspaceRequests.flushDropped(keyspace, isWanted),
     });
   }

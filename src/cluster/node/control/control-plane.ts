@@ -11,7 +11,7 @@ import type { HealthCondition } from '../conditions/condition.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { ServerLink } from '../server-link.ts';
-import { Controller } from './decisions/controller.ts';
+import { type ControlContext, Controller } from './decisions/controller.ts';
 import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
 import { ReleaseRecorder } from './decisions/release-recorder.ts';
 import type { TopologyLearner } from './decisions/topology-learner.ts';
@@ -54,10 +54,10 @@ const REBALANCE_HOT_NODE_AFTER_MS = 10 * 60_000;
 export class ControlPlane {
   readonly proposer: Proposer;
   readonly controller: Controller;
+  readonly context: ControlContext;
   readonly members: MemberChanges;
   readonly room: RoomGuard;
   readonly partitionPolicy: PartitionPolicy;
-  readonly #map: ClusterMap;
   readonly #releaseRecorder: ReleaseRecorder;
   readonly #loadAdvice: LoadAdvice;
   readonly #transfers: TransferSurvey;
@@ -68,9 +68,8 @@ export class ControlPlane {
   readonly #addressUpdater: AddressUpdater | undefined;
 
   constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
-    const { context, map, identity, voter, learner, reservations, requestWithin } = dependencies;
+    const { context, map, voter, learner, requestWithin, servers, sizes } = dependencies;
     const { clock, engine, log, random, requestMs, traffic } = context;
-    this.#map = map;
     this.proposer = new Proposer({
       clock,
       random,
@@ -81,7 +80,7 @@ export class ControlPlane {
     const bytesPerSecondMax = options.moveBytesPerSecond;
     this.#transfers = new TransferSurvey({ ...dependencies, bytesPerSecondMax });
     const survey = new DiskSurvey({ ...dependencies, engine, transfers: this.#transfers });
-    const room = new RoomGuard({ map, clock, survey, bytesMax: dependencies.sizes.bytesMax });
+    const room = new RoomGuard({ map, clock, survey, bytesMax: sizes.bytesMax });
     this.room = room;
     const controller = new Controller({
       map,
@@ -93,48 +92,34 @@ export class ControlPlane {
       vote: () => voter.vote(),
       planTranches: () => this.#moves.planTranches(),
       checkPlan: (current, plan) => room.revisePlan(current, plan),
-      isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
+      isEmpty: createEmptyClusterCheck({ map, engine, servers }),
     });
     this.controller = controller;
-    this.#releaseRecorder = new ReleaseRecorder(map, controller, log);
+    const control = { map, clock, log, controller };
+    this.context = control;
+    this.#releaseRecorder = new ReleaseRecorder(control);
     const { addresses, scaling, relieveAfterMs: afterMs = REBALANCE_HOT_NODE_AFTER_MS } = options;
     if (Number.isFinite(afterMs)) {
-      this.#hotNodeDetector = new HotNodeDetector({
-        map,
-        clock,
-        log,
-        controller,
-        room,
-        traffic,
-        afterMs,
-      });
+      this.#hotNodeDetector = new HotNodeDetector({ ...control, room, traffic, afterMs });
     }
     const { hostName: host } = options;
-    this.#addressUpdater =
-      addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
+    this.#addressUpdater = addresses && new AddressUpdater({ ...control, addresses, host });
     this.#moves = new MoveProgress(map, clock, this.#transfers);
-    this.members = new MemberChanges({
-      map,
-      identity,
-      reservations,
-      controller,
-      progress: this.#moves,
-      room,
-    });
-    const advice = new LoadAdvice({ clock, map, servers: dependencies.servers });
+    this.members = new MemberChanges({ ...dependencies, controller, progress: this.#moves, room });
+    const advice = new LoadAdvice({ clock, map, servers });
     this.#loadAdvice = advice;
-    this.partitionPolicy = createPartitionPolicy(options, dependencies, {
-      controller,
+    this.partitionPolicy = new PartitionPolicy({
+      ...control,
       advice,
       room,
+      survey: new KeyspaceSurvey({ map, clock, engine, servers, sizes, counts: traffic.keyspaces }),
+      bytesMax: sizes.bytesMax,
+      scaleRules: scaling?.rules,
     });
     if (scaling !== undefined) {
-      const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
+      const exchange = new ScaleExchange({ clock, servers, traffic });
       this.#scaler = new Scaler({
-        map,
-        clock,
-        log,
-        controller,
+        ...control,
         exchange,
         survey,
         room,
@@ -146,11 +131,12 @@ export class ControlPlane {
 
   /** The current and the target number of nodes. */
   get scale(): ScaleReport {
-    return this.#scaler?.report ?? scaleOf(this.#map);
+    return this.#scaler?.report ?? scaleOf(this.context.map);
   }
 
   listAdvice(): HealthCondition[] {
-    const advice = [...adviseAddition(this.#map.topology), ...adviseConversion(this.#map.topology)];
+    const { topology } = this.context.map;
+    const advice = [...adviseAddition(topology), ...adviseConversion(topology)];
     return [...advice, ...this.#loadAdvice.listAdvice(), ...(this.#scaler?.listAdvice() ?? [])];
   }
 
@@ -188,21 +174,4 @@ export class ControlPlane {
     this.#hotNodeDetector?.close();
     await this.#scaler?.close();
   }
-}
-
-function createPartitionPolicy(
-  { scaling }: NodeOptions,
-  { context, map, servers, sizes }: ControlPlaneDependencies,
-  parts: { controller: Controller; advice: LoadAdvice; room: RoomGuard },
-): PartitionPolicy {
-  const { clock, engine, log, traffic } = context;
-  return new PartitionPolicy({
-    map,
-    clock,
-    log,
-    ...parts,
-    survey: new KeyspaceSurvey({ map, clock, engine, servers, sizes, counts: traffic.keyspaces }),
-    bytesMax: sizes.bytesMax,
-    scaleRules: scaling?.rules,
-  });
 }

@@ -99,6 +99,14 @@ const SILENCE_CHECK_MS_MAX = 10_000;
 /** Time limit for deciding one topology. */
 const DECISION_TIMEOUT_MS = 10_000;
 
+/** What the components that request changes of the topology have in common. */
+export interface ControlContext {
+  readonly map: ClusterMap;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly controller: Controller;
+}
+
 export interface ControllerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;

@@ -6,35 +6,29 @@
 
 import { messageOf } from '../../../../base/errors.ts';
 import type { Timer } from '../../../../base/host/host.ts';
-import type { ReplicationContext } from '../../../../dynamo/replication/replica/context.ts';
 import { withNextEpoch } from '../../../topology/steps.ts';
-import type { ClusterMap } from '../../cluster-map.ts';
-import type { Controller } from './controller.ts';
+import type { ControlContext } from './controller.ts';
 
 /** The interval is short because a new cluster waits for the decision before it serves. */
 const CHECK_INTERVAL_MS = 100;
 
 export class FirstDecision {
-  readonly #context: ReplicationContext;
-  readonly #map: ClusterMap;
-  readonly #controller: Controller;
+  readonly #context: ControlContext;
   /** Whether this node has started without the decision. */
   readonly #wasUndecided: boolean;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(context: ReplicationContext, map: ClusterMap, controller: Controller) {
+  constructor(context: ControlContext) {
     this.#context = context;
-    this.#map = map;
-    this.#controller = controller;
-    this.#wasUndecided = map.topology.definitions === undefined;
+    this.#wasUndecided = context.map.topology.definitions === undefined;
   }
 
   /** Whether the decision is missing although it is possible. A single node needs none. */
   get isDue(): boolean {
-    const map = this.#map;
+    const { map } = this.#context;
     if (map.topology.definitions !== undefined || map.present.length === 1) return false;
-    return this.#areAllAlive;
+    return map.areAllAlive();
   }
 
   /**
@@ -42,18 +36,14 @@ export class FirstDecision {
    * before the decision belongs to a join, and may have many keys to copy.
    */
   get isInProgress(): boolean {
-    const { definitions, placement } = this.#map.topology;
-    if (definitions === undefined) return this.isDue && !this.#controller.hasWork;
-    return this.#wasUndecided && placement.moving !== undefined && this.#areAllAlive;
-  }
-
-  get #areAllAlive(): boolean {
-    const map = this.#map;
-    return map.present.every((member) => map.isAlive(member));
+    const { controller, map } = this.#context;
+    const { definitions, placement } = map.topology;
+    if (definitions === undefined) return this.isDue && !controller.hasWork;
+    return this.#wasUndecided && placement.moving !== undefined && map.areAllAlive();
   }
 
   start(): void {
-    if (this.#isClosed || this.#map.topology.definitions !== undefined) return;
+    if (this.#isClosed || this.#context.map.topology.definitions !== undefined) return;
     this.#timer = this.#context.clock.about(CHECK_INTERVAL_MS, () => this.#run());
   }
 
@@ -63,10 +53,10 @@ export class FirstDecision {
   }
 
   async #run(): Promise<void> {
-    const controller = this.#controller;
+    const { controller, log, map } = this.#context;
     try {
       if (this.isDue && controller.isController && !controller.hasWork) {
-        const { topology } = this.#map;
+        const { topology } = map;
         const planned = await controller.planIfEmpty(topology);
         await controller.change((latest) => {
           // After another change the plan is out of date, and the next check makes a new plan.
@@ -75,7 +65,7 @@ export class FirstDecision {
         });
       }
     } catch (error) {
-      this.#context.log.warn('topology not changed', { why: messageOf(error) });
+      log.warn('topology not changed', { why: messageOf(error) });
     }
     this.start();
   }

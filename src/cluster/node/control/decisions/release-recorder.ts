@@ -6,34 +6,30 @@
 // upgrade.
 
 import { KvorumError, messageOf } from '../../../../base/errors.ts';
-import type { Log } from '../../../../base/host/host.ts';
 import { formatRelease } from '../../../../base/release.ts';
 import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
 import { withNextEpoch } from '../../../topology/steps.ts';
 import type { AgreedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { formatNames } from '../../conditions/condition.ts';
-import type { Controller } from './controller.ts';
+import type { ControlContext } from './controller.ts';
 
 export class ReleaseRecorder {
-  readonly #map: ClusterMap;
-  readonly #controller: Controller;
-  readonly #log: Log;
+  readonly #context: ControlContext;
   #isDeciding = false;
 
-  constructor(map: ClusterMap, controller: Controller, log: Log) {
-    this.#map = map;
-    this.#controller = controller;
-    this.#log = log;
+  constructor(context: ControlContext) {
+    this.#context = context;
   }
 
   /** Starts the decision if it is due. Call it regularly. */
   tick(): void {
-    if (!this.#isDeciding && this.#isDue() && this.#controller.isController) void this.#decide();
+    const { controller } = this.#context;
+    if (!this.#isDeciding && this.#isDue() && controller.isController) void this.#decide();
   }
 
   #isDue(): boolean {
-    const map = this.#map;
+    const { map } = this.#context;
     const { releases, topology } = map;
     // The first epoch is left to first-decision.ts.
     if (topology.epoch === 1) return false;
@@ -42,15 +38,16 @@ export class ReleaseRecorder {
     const isCloned = topology.voters.some(({ birth }) => birth === UNKNOWN_DISK_ID);
     if (!isUpgraded && !isCloned) return false;
     // A member that is down would keep the new epoch from settling.
-    return map.present.every((member) => map.isAlive(member));
+    return map.areAllAlive();
   }
 
   async #decide(): Promise<void> {
+    const { controller, log } = this.#context;
     this.#isDeciding = true;
     try {
-      await this.#controller.change((latest) => (this.#isDue() ? withNextEpoch(latest) : latest));
+      await controller.change((latest) => (this.#isDue() ? withNextEpoch(latest) : latest));
     } catch (error) {
-      this.#log.warn('topology not changed', { why: messageOf(error) });
+      log.warn('topology not changed', { why: messageOf(error) });
     } finally {
       this.#isDeciding = false;
     }
@@ -64,7 +61,7 @@ export class ReleaseRecorder {
 export function withOwnRelease(map: ClusterMap, latest: AgreedTopology): AgreedTopology {
   const { present, releases, topology } = map;
   if (topology.release >= releases.own) return latest;
-  const down = present.filter((member) => !map.isAlive(member));
+  const down = map.listDown();
   const earlier = present.filter((member) => !releases.isUpgraded(member));
   if (down.length === 0 && earlier.length === 0) {
     return { ...withNextEpoch(latest), release: releases.own };

@@ -3,7 +3,7 @@
 // dies, the controller reopens the databases.
 
 import { KvorumError, messageOf } from '../../../../base/errors.ts';
-import { type Host, sleep, type Timer } from '../../../../base/host/host.ts';
+import { type Random, sleep, type Timer } from '../../../../base/host/host.ts';
 import { BOOLEAN } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
 import { U32 } from '../../../../dynamo/protocol/field-codec.ts';
@@ -15,9 +15,8 @@ import {
 } from '../../../topology/database-swap.ts';
 import { findRecord } from '../../../topology/keyspace-records.ts';
 import type { AgreedTopology, Closing } from '../../../topology/topology.ts';
-import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
-import type { Controller } from '../decisions/controller.ts';
+import type { ControlContext } from '../decisions/controller.ts';
 import type { TopologyLearner } from '../decisions/topology-learner.ts';
 
 /** Asks whether the closing with this id is stored, and no command uses its databases. */
@@ -36,10 +35,8 @@ const UNKNOWN_OUTCOME = new KvorumError(
   'Read a key to find out, because a second SWAPDB would undo the first.',
 );
 
-interface SwapperDependencies {
-  readonly host: Pick<Host, 'clock' | 'log' | 'random'>;
-  readonly map: ClusterMap;
-  readonly controller: Controller;
+interface SwapperDependencies extends ControlContext {
+  readonly random: Random;
   readonly learner: TopologyLearner;
   readonly servers: ServerLink;
 }
@@ -94,16 +91,13 @@ export class DatabaseSwapper {
   }
 
   async #closeDatabases(databases: readonly number[]): Promise<Closing> {
-    const { controller, host, map } = this.#dependencies;
-    const id = host.random.u32();
-    const endMs = host.clock.monotonicMs() + QUEUED_MS_MAX;
-    while (host.clock.monotonicMs() < endMs && !this.#isClosed) {
+    const { clock, controller, map, random } = this.#dependencies;
+    const id = random.u32();
+    const endMs = clock.monotonicMs() + QUEUED_MS_MAX;
+    while (clock.monotonicMs() < endMs && !this.#isClosed) {
       findSwappable(map.topology, databases);
-      const down = map.listDown();
-      if (down.length > 0)
-        throw notSwapped(
-          `SWAPDB needs ${down.map((each) => map.nameOf(each)).join(', ')}, which is down`,
-        );
+      const down = map.listDown().map((member) => map.nameOf(member));
+      if (down.length > 0) throw notSwapped(`SWAPDB needs ${down.join(', ')}, which is down`);
       if (map.topology.closing === undefined) {
         const outcome = await controller.change((latest) => {
           return latest.closing === undefined ? withClosing(map.topology, databases, id) : latest;
@@ -111,25 +105,25 @@ export class DatabaseSwapper {
         if (outcome.kind !== 'decided') throw notSwapped('too few voters agreed in time');
         if (outcome.topology.closing?.id === id) return outcome.topology.closing;
       }
-      await sleep(host.clock, POLL_MS);
+      await sleep(clock, POLL_MS);
     }
     throw notSwapped('another SWAPDB is still running');
   }
 
   /** Resolves when all members are drained, or the closing has ended. Rejects with NO_ANSWER. */
   async #awaitDrain({ id }: Closing): Promise<void> {
-    const { host, map, servers } = this.#dependencies;
+    const { clock, map, servers } = this.#dependencies;
     const request = IS_DRAINED.encode(id);
-    const endMs = host.clock.monotonicMs() + DRAIN_MS;
+    const endMs = clock.monotonicMs() + DRAIN_MS;
     while (map.topology.closing?.id === id) {
       const responses = await servers.requestFromEach(servers.peers, request);
       const busy = responses.flatMap(({ peer, response }) => (response ? [] : peer.name));
       if (!(await this.#isDrained(id))) busy.push(map.nameOf(map.self));
       if (busy.length === 0) return;
-      if (host.clock.monotonicMs() >= endMs || this.#isClosed) {
+      if (clock.monotonicMs() >= endMs || this.#isClosed) {
         throw notSwapped(`no response, or a long command in the databases, on ${busy.join(', ')}`);
       }
-      await sleep(host.clock, POLL_MS);
+      await sleep(clock, POLL_MS);
     }
   }
 
@@ -149,13 +143,13 @@ export class DatabaseSwapper {
   }
 
   #reopenAfter(ms: number, closing: Closing): void {
-    const { controller, host } = this.#dependencies;
+    const { clock, controller, log } = this.#dependencies;
     if (this.#isClosed || this.#timedId !== closing.id) return;
-    this.#timer = host.clock.after(ms, async () => {
+    this.#timer = clock.after(ms, async () => {
       try {
         if (controller.isController) await this.#end(closing, withoutClosing);
       } catch (error) {
-        host.log.warn('topology not changed', { why: messageOf(error) });
+        log.warn('topology not changed', { why: messageOf(error) });
       }
       this.#reopenAfter(10 * POLL_MS, closing);
     });

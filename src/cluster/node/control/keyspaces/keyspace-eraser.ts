@@ -15,14 +15,12 @@ import { findRecord, type KeyspaceRecord } from '../../../topology/keyspace-reco
 import { withErasedKeyspace } from '../../../topology/keyspace-steps.ts';
 import { withNextEpoch } from '../../../topology/steps.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { Controller } from '../decisions/controller.ts';
+import type { ControlContext } from '../decisions/controller.ts';
 
 const PASS_INTERVAL_MS = 250;
 
-interface EraserDependencies {
+interface EraserDependencies extends ControlContext {
   readonly context: ReplicationContext;
-  readonly map: ClusterMap;
-  readonly controller: Controller;
   /** Flushes a keyspace on all members, but sends nothing once `isWanted` returns false. */
   flush(keyspace: KeyspaceNumber, isWanted: () => boolean): Promise<boolean>;
 }

@@ -3,7 +3,7 @@
 // topology. It leaves the choice of an operator alone.
 
 import { messageOf } from '../../../../base/errors.ts';
-import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
+import type { Timer } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { diskUsageFraction, utilizationOf } from '../../../topology/load-trend.ts';
@@ -27,8 +27,7 @@ import type { ScaleRules } from '../../../topology/scale-state.ts';
 import { GROWTH_MAX } from '../../../topology/scaling.ts';
 import { findBetterMode } from '../../../topology/spreading-cost.ts';
 import type { PartitionChoice } from '../../../topology/topology.ts';
-import type { ClusterMap } from '../../cluster-map.ts';
-import type { Controller } from '../decisions/controller.ts';
+import type { ControlContext } from '../decisions/controller.ts';
 import type { RoomGuard } from '../members/room-guard.ts';
 import { readLoad } from '../scaling/scaler.ts';
 import type { KeyspaceSurvey, SurveyResult } from './keyspace-survey.ts';
@@ -43,11 +42,7 @@ const ROOM_RETRY_MS = 60_000;
 /** From this round-trip time on, a link within a data center counts as slow. */
 const SLOW_LINK_MS = 10;
 
-interface PolicyDependencies {
-  readonly map: ClusterMap;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly controller: Controller;
+interface PolicyDependencies extends ControlContext {
   readonly survey: KeyspaceSurvey;
   readonly room: RoomGuard;
   /** Gets the result of each survey. */

@@ -7,11 +7,10 @@
 // host after the member list was written. It does so only while that moves no replica.
 
 import { messageOf } from '../../../../base/errors.ts';
-import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
+import type { Timer } from '../../../../base/host/host.ts';
 import { findHostSharers, withChangedMember } from '../../../topology/steps.ts';
 import type { Addresses, AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
-import type { ClusterMap } from '../../cluster-map.ts';
-import type { Controller } from '../decisions/controller.ts';
+import type { ControlContext } from '../decisions/controller.ts';
 
 /**
  * Delay between attempts to announce the addresses. Nodes that start together have contacted each
@@ -19,11 +18,7 @@ import type { Controller } from '../decisions/controller.ts';
  */
 const RETRY_MS = 2_000;
 
-interface AddressUpdaterDependencies {
-  readonly map: ClusterMap;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly controller: Controller;
+interface AddressUpdaterDependencies extends ControlContext {
   /** The current addresses of this node. */
   readonly addresses: Addresses;
   /** The current host of this node; undefined if it was not configured. */

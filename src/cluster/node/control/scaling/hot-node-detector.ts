@@ -3,7 +3,7 @@
 // reported by gossip, and proposes the change to the cluster.
 
 import { messageOf } from '../../../../base/errors.ts';
-import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
+import type { Timer } from '../../../../base/host/host.ts';
 import { SLOT_COUNT } from '../../../../base/ids.ts';
 import type { SlotTraffic } from '../../../../dynamo/admission/slot-traffic.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
@@ -16,15 +16,10 @@ import {
 import { meanOf } from '../../../topology/load-trend.ts';
 import { withCapacityReduction } from '../../../topology/steps.ts';
 import { contactOf } from '../../cluster-info.ts';
-import type { ClusterMap } from '../../cluster-map.ts';
-import type { Controller } from '../decisions/controller.ts';
+import type { ControlContext } from '../decisions/controller.ts';
 import type { RoomGuard } from '../members/room-guard.ts';
 
-interface HotNodeDetectorDependencies {
-  readonly map: ClusterMap;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly controller: Controller;
+interface HotNodeDetectorDependencies extends ControlContext {
   readonly room: RoomGuard;
   readonly traffic: SlotTraffic;
   /** How long the node must be hot before it sheds slots. */

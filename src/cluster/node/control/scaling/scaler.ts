@@ -7,7 +7,7 @@
 // without being notified, such as `kvorum dev`, polls the target (GET /v1/scale).
 
 import { messageOf } from '../../../../base/errors.ts';
-import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
+import type { Timer } from '../../../../base/host/host.ts';
 import { sumOf } from '../../../../base/lists/sums.ts';
 import { isFirstProcess } from '../../../../base/process-names.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
@@ -19,7 +19,7 @@ import { type ClusterMember, isStaying } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { HealthCondition } from '../../conditions/condition.ts';
 import { isDrainedAndDown } from '../../reachability.ts';
-import type { Controller } from '../decisions/controller.ts';
+import type { ControlContext } from '../decisions/controller.ts';
 import { withNextPlan } from '../members/change-preview.ts';
 import { refuseCopyLoss } from '../members/copy-guard.ts';
 import type { DiskSurvey } from '../members/disk-survey.ts';
@@ -33,11 +33,7 @@ const TICK_MS = 1_000;
 /** A removal that has not fitted on the disks is checked again after this time. */
 const ROOM_RETRY_MS = 30_000;
 
-interface ScalerDependencies {
-  readonly map: ClusterMap;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly controller: Controller;
+interface ScalerDependencies extends ControlContext {
   readonly exchange: ScaleExchange;
   readonly survey: DiskSurvey;
   readonly room: RoomGuard;
