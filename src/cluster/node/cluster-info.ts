@@ -97,10 +97,8 @@ export function contactOf(
   without?: MemberIndex,
 ): MemberIndex | undefined {
   const members = coordinators(map, keyspace, slot);
-  const home = map.dataCenterOf(map.self);
-  const isNear = (member: MemberIndex) => map.dataCenterOf(member) === home;
   const isUp = (member: MemberIndex) => member !== without && map.isAlive(member);
-  return members.find((member) => isNear(member) && isUp(member)) ?? members.find(isUp);
+  return members.find((member) => !map.isFar(member) && isUp(member)) ?? members.find(isUp);
 }
 
 /** Returns the ring as clients see it: slot ranges, each with the node to contact. */

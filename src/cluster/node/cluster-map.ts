@@ -475,6 +475,16 @@ export class ClusterMap implements ClusterView {
     return (this.members[member] as ClusterMember).dataCenter;
   }
 
+  /** Whether the member is in another data center than this node. */
+  isFar(member: MemberIndex): boolean {
+    return this.dataCenterOf(member) !== this.dataCenterOf(this.self);
+  }
+
+  /** Returns the present members of a data center. */
+  listMembersIn(dataCenter: string): MemberIndex[] {
+    return this.present.filter((member) => this.dataCenterOf(member) === dataCenter);
+  }
+
   nodeNumber(member: MemberIndex): number {
     return this.#numbers[member] as number;
   }

@@ -139,9 +139,8 @@ export class GossipAgent {
   /** Takes the lower median, so that one slow peer of two does not count against this node. */
   #measureRoundTripMs(): number {
     const { map } = this.#dependencies;
-    const home = map.dataCenterOf(map.self);
     const times = map.present
-      .filter((each) => each !== map.self && map.isAlive(each) && map.dataCenterOf(each) === home)
+      .filter((each) => each !== map.self && map.isAlive(each) && !map.isFar(each))
       .map((each) => map.gossip.detector.answerMs(each) ?? 0)
       .sort((a, b) => a - b);
     return Math.round(times[(times.length - 1) >> 1] ?? 0);

@@ -75,10 +75,9 @@ export class KeyspaceRequests {
   }
 
   async #flushOnAll(keyspace: KeyspaceNumber, sendRequest: SendRequest): Promise<boolean> {
-    const members = this.#map.present;
-    if (!members.every((member) => this.#map.isAlive(member))) return false;
-    const writers = { former: this.#map.formerWrites() };
-    return await flushKeyspace(sendRequest, members, keyspace, writers);
+    const map = this.#map;
+    if (!map.areAllAlive()) return false;
+    return await flushKeyspace(sendRequest, map.present, keyspace, map.formerWrites());
   }
 
   /** Whether the key exists. Also true if that cannot be determined. */

@@ -43,7 +43,7 @@ export function isInMinority(map: ClusterMap): boolean {
 
 /** Whether this node reaches no member of the data center, and has had the time to try. */
 export function isDataCenterAway(map: ClusterMap, name: string): boolean {
-  const members = map.present.filter((member) => map.dataCenterOf(member) === name);
+  const members = map.listMembersIn(name);
   return members.every((member) => !map.isAlive(member) && !map.isUnknown(member));
 }
 

@@ -228,8 +228,7 @@ export class ServerLink implements PeerCalls {
     const map = this.#node?.map;
     const member = map?.memberNumbered(number);
     if (map === undefined || member === undefined) return undefined;
-    const dataCenter = map.dataCenterOf(member);
-    return dataCenter === map.dataCenterOf(map.self) ? undefined : dataCenter;
+    return map.isFar(member) ? map.dataCenterOf(member) : undefined;
   }
 
   /**

@@ -5,6 +5,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { type Rank, rankOf } from '../../../dynamo/causality/rank.ts';
 import type { Usage } from '../../../dynamo/protocol/messages/usage-messages.ts';
@@ -14,6 +15,7 @@ import {
   type SizeLimit,
 } from '../../../dynamo/protocol/size-limit.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import { findLedSlots } from '../listing/key-counts.ts';
 import type { AccessTable } from './access-table.ts';
 import type { KeyEvictor } from './evict-key.ts';
 import { allowance, pinnedBytes } from './fair-share.ts';
@@ -199,12 +201,9 @@ export class LimitedKeys {
   followLeaders(): void {
     const { view } = this.#context;
     // The average counts, because a node may lead no slot of an unpartitioned keyspace.
-    const led = this.keyspaces.reduce((sum, number) => {
-      const keyspace = view.keyspace(number);
-      return (
-        sum + view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === view.self).size
-      );
-    }, 0);
+    const led = sumOf(this.keyspaces, (number) => {
+      return findLedSlots(view, view.keyspace(number), view.self).size;
+    });
     this.#ledSlots = Math.round(led / this.keyspaces.length);
     for (const ledger of this.#ledgers.values()) ledger.followLeaders();
   }
@@ -252,11 +251,10 @@ export class LimitedKeys {
   applyReports(others: readonly Usage[], { own, growth }: ReturnType<typeof this.beginExchange>) {
     const { bytes, policy } = this.#limit;
     const all = bytes === 0 ? [] : [own, ...others];
-    const sum = (figure: (usage: Usage) => number) => all.reduce((n, each) => n + figure(each), 0);
     // While a slot changes its leader, two nodes may report it.
-    const scale = Math.min(1, SLOT_COUNT / sum(({ slots }) => slots));
-    this.#total.bytes = Math.round(scale * sum((usage) => usage.bytes));
-    this.#total.pinnedBytes = Math.round(scale * sum((usage) => pinnedBytes(policy, usage)));
+    const scale = Math.min(1, SLOT_COUNT / sumOf(all, ({ slots }) => slots));
+    this.#total.bytes = Math.round(scale * sumOf(all, (usage) => usage.bytes));
+    this.#total.pinnedBytes = Math.round(scale * sumOf(all, (usage) => pinnedBytes(policy, usage)));
     this.#growthInTotal = growth;
     this.#others = others;
     if (!this.#isFarAbove) this.#lowestBytes = Number.POSITIVE_INFINITY;

@@ -18,6 +18,7 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
 import type { ReplicaContext } from '../../../dynamo/replication/replica/replica-context.ts';
 import { CHANGES_SLOTS, type DigestTable, type ScanRange } from '../../../parts/storage/engine.ts';
+import { findLedSlots } from '../listing/key-counts.ts';
 import { hashKey } from './access-table.ts';
 import { KeyLists, KeyMetadata, type ListBudget } from './key-lists.ts';
 import { describeStored, type KeyVisitor, SCAN_WORK, workOf } from './key-sizes.ts';
@@ -185,9 +186,8 @@ export class SlotLedger {
   /** Updates which slots this node currently leads. */
   followLeaders(): void {
     const { view } = this.#context;
-    const keyspace = view.keyspace(this.keyspace);
     const before = this.#ledSlots;
-    const led = view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === view.self);
+    const led = findLedSlots(view, view.keyspace(this.keyspace), view.self);
     this.#ledSlots = led;
     for (const { fromSlot, toSlot } of led.without(before).union(before.without(led)).spans()) {
       for (let slot = fromSlot; slot <= toSlot; slot++) this.#toggleLed(slot);

@@ -68,11 +68,6 @@ interface LedTerms {
   lastTermLed(keyspace: KeyspaceNumber): number;
 }
 
-interface Writers {
-  /** Covers all writes of members that have left permanently. */
-  readonly former: VersionVector;
-}
-
 interface StartedFlush {
   readonly token: number;
   readonly record: SlotRecord;
@@ -235,10 +230,11 @@ export async function flushKeyspace(
   sendRequest: SendRequest,
   members: readonly MemberIndex[],
   keyspace: KeyspaceNumber,
-  writers: Writers,
+  /** Covers all writes of members that have left permanently. */
+  former: VersionVector,
 ): Promise<boolean> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    const outcome = await attemptFlush(sendRequest, members, keyspace, writers);
+    const outcome = await attemptFlush(sendRequest, members, keyspace, former);
     if (outcome !== 'refused') return outcome === 'flushed';
   }
   return false;
@@ -249,7 +245,7 @@ async function attemptFlush(
   sendRequest: SendRequest,
   members: readonly MemberIndex[],
   keyspace: KeyspaceNumber,
-  { former }: Writers,
+  former: VersionVector,
 ): Promise<'flushed' | 'refused' | 'failed'> {
   const begun = await collectPositions(sendRequest, members, () => ({
     kind: 'begin-flush',

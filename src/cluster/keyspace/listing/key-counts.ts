@@ -9,6 +9,7 @@ import { readVersion } from '../../../dynamo/causality/object-format.ts';
 import { hasLiveSibling } from '../../../dynamo/causality/siblings.ts';
 import { countLocalKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import type { ExpiryStats } from '../../../dynamo/protocol/expiry.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { callPeer } from '../../../dynamo/protocol/peers.ts';
@@ -100,7 +101,7 @@ function ownFigures(context: ReplicationContext, keyspace: Keyspace): LocalKeyCo
   const { engine, expiring, view } = context;
   const { number } = keyspace;
   if (engine.digests(number) === undefined) return undefined;
-  const slots = view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === view.self);
+  const slots = findLedSlots(view, keyspace, view.self);
   const keys = countLocalKeys(context, number, slots);
   const storedKeys = countLocalKeys(context, number, view.heldBy(keyspace, view.self));
   return { number, keys, storedKeys, expiring: expiring.expiringIn(number) };
@@ -114,15 +115,19 @@ function slotsByFirstPrimary(
   const { view } = context;
   const keyspace = view.keyspace(number);
   const slotsByMember = new Map<MemberIndex, SlotSet>();
-  const countedBy = (member?: MemberIndex) =>
-    view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === member);
-  const [unserved] = countedBy(undefined);
+
+  const [unserved] = findLedSlots(view, keyspace, undefined);
   if (unserved !== undefined) throw countError(`no node that holds slot ${unserved} is alive`);
   for (let member = 0; member < view.memberCount; member++) {
-    const slots = countedBy(member);
+    const slots = findLedSlots(view, keyspace, member);
     if (slots.size > 0) slotsByMember.set(member, slots);
   }
   return slotsByMember;
+}
+
+/** Returns the slots whose first live primary is the member; for undefined, those without any. */
+export function findLedSlots(view: ClusterView, keyspace: Keyspace, member?: MemberIndex): SlotSet {
+  return view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === member);
 }
 
 function countError(why: string): KvorumError {

@@ -156,7 +156,7 @@ function findDisagreements(known: ClusterFacts): HealthCondition[] {
 function describeLostNode(map: ClusterMap, member: MemberIndex): HealthCondition {
   const name = map.nameOf(member);
   const dataCenter = map.dataCenterOf(member);
-  if (!map.present.some((each) => map.dataCenterOf(each) === dataCenter)) {
+  if (map.listMembersIn(dataCenter).length === 0) {
     const problem = `${name} has tried to return, but the data center ${dataCenter} was given up`;
     const advice = 'keep it stopped, or start it with --join and an empty data directory';
     return { kind: 'lost-node', name, problem, advice };

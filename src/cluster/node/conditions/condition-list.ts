@@ -100,8 +100,7 @@ export class ConditionList {
       const kind = findReported(map.loadOf(member), 'yieldsClients');
       return kind && describeReported(kind, map.nameOf(member));
     };
-    const home = map.dataCenterOf(map.self);
-    const live = map.present.filter((each) => map.isAlive(each) && map.dataCenterOf(each) === home);
+    const live = map.listAlive().filter((member) => !map.isFar(member));
     const processes = map.processesOf(map.self).filter((member) => live.includes(member));
     const [reason] = processes.flatMap((member) => findOn(member) ?? []);
     if (reason === undefined) return undefined;

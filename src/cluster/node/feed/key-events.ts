@@ -221,10 +221,8 @@ export class KeyEvents {
 
   /** Unless a member is gone and all others are up, a repair may still bring the page back. */
   *#skipDamagedKey(key: Buffer): Generator<KeyEvent> {
-    const { log, view } = this.participants.context;
-    const members = Array.from({ length: view.memberCount }, (_, member) => member);
-    const present = members.filter((member) => view.isPresent(member));
-    const isFinal = present.length < members.length && present.every((each) => view.isAlive(each));
+    const { log, map } = this.participants.context;
+    const isFinal = map.present.length < map.memberCount && map.areAllAlive();
     if (!isFinal || !this.#selection.skipsDamagedKeys) refuseDamagedKey(key);
     log.warn('damaged key not indexed', { key: printable(key) });
     yield* this.#finish(key, [], 0);

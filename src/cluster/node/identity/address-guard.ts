@@ -242,8 +242,7 @@ export class AddressGuard {
   notifyLostMember(header: FrameHeader, address: Address): void {
     const { map } = this.#dependencies;
     const member = map.memberNumbered(header.sender) as MemberIndex;
-    const isFar = map.dataCenterOf(member) !== map.dataCenterOf(map.self);
-    if (isFar && header.release >= LOSS_NOTICE_RELEASE && this.#standing === 'member') {
+    if (map.isFar(member) && header.release >= LOSS_NOTICE_RELEASE && this.#standing === 'member') {
       const { peerAddress } = map.members[member] as ClusterMember;
       const members = [{ number: header.sender, peerAddress, isUp: false, seen: NO_DISK_STATE }];
       this.#notify(header, address, { standing: 'survivor', members });

@@ -176,7 +176,7 @@ export class LinkProbes {
   #postpone(member: MemberIndex): void {
     const { map } = this.#dependencies;
     const graceMs = member < map.self ? GRACE_MS : 0;
-    const intervalMs = this.#isFar(member) ? this.#measureUntilTurnMs(member) : INTERVAL_MS;
+    const intervalMs = map.isFar(member) ? this.#measureUntilTurnMs(member) : INTERVAL_MS;
     this.#linkTo(member).dueMs = map.clock.monotonicMs() + intervalMs + graceMs;
   }
 
@@ -196,20 +196,15 @@ export class LinkProbes {
     return INTERVAL_MS + intervalMs - sinceTurnMs;
   }
 
-  #isFar(member: MemberIndex): boolean {
-    const { map } = this.#dependencies;
-    return map.dataCenterOf(member) !== map.dataCenterOf(map.self);
-  }
-
   /** Returns the members of the member's data center, including itself. */
   #listNeighbors(member: MemberIndex): MemberIndex[] {
     const { map } = this.#dependencies;
-    return map.present.filter((each) => map.dataCenterOf(each) === map.dataCenterOf(member));
+    return map.listMembersIn(map.dataCenterOf(member));
   }
 
   /** Schedules early probes of the other links that share the path to a far member. */
   #hastenNeighbors(member: MemberIndex): void {
-    if (!this.#isFar(member)) return;
+    if (!this.#dependencies.map.isFar(member)) return;
     for (const neighbor of this.#listNeighbors(member)) this.hasten(neighbor);
   }
 
@@ -234,7 +229,7 @@ export class LinkProbes {
   #resume(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
     awaited.returns += 1;
     awaited.doubts = awaited.returns;
-    if (awaited.returns > 1 || !this.#isFar(member)) {
+    if (awaited.returns > 1 || !this.#dependencies.map.isFar(member)) {
       this.#repeat(member, awaited, nowMs);
       return;
     }

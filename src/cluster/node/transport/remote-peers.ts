@@ -243,7 +243,7 @@ export class RemotePeers implements Peers, Receiver {
     const endpoint = await network.open(peerAddress, this, bind);
     this.#endpoint = observeFrames(endpoint, (to, bytes) => {
       const member = map.memberAt(to);
-      if (member === undefined || !this.#farLinks.isFar(member)) return;
+      if (member === undefined || !map.isFar(member)) return;
       this.#farLinks.linkOf(member).bytesSent += bytes;
     });
   }
@@ -309,7 +309,7 @@ export class RemotePeers implements Peers, Receiver {
   /** Sends `#message`, which is the encoded request. */
   #sendMessageOf(open: PendingRequest, member: MemberIndex): void {
     const { id, call } = open;
-    if (!this.#farLinks.isFar(member) || bypassesQueue(call.request)) {
+    if (!this.#dependencies.map.isFar(member) || bypassesQueue(call.request)) {
       this.#enqueue(member);
       if (call.leavesAtOnce) this.#flush(member);
       return;
@@ -356,7 +356,7 @@ export class RemotePeers implements Peers, Receiver {
     }
     const { map, clock } = this.#dependencies;
     const alive = members.filter((member) => map.isAlive(member));
-    const isRelayed = alive.length > 1 && alive.every((member) => this.#farLinks.isFar(member));
+    const isRelayed = alive.length > 1 && alive.every((member) => map.isFar(member));
     if (!isRelayed || this.#endpoint === undefined || !mayRelay(map, call.request)) {
       this.sendRequest(members, call);
       return;
@@ -509,7 +509,7 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   #handleReply(member: MemberIndex, requestId: number, reply: Reply): void {
-    if (this.#farLinks.isFar(member)) {
+    if (this.#dependencies.map.isFar(member)) {
       this.#farLinks.acknowledge(member, requestId);
       const transit = this.#pendingRequests.find(requestId)?.transit;
       if (transit !== undefined) transit.isAnswered = true;
@@ -538,7 +538,7 @@ export class RemotePeers implements Peers, Receiver {
       checkLinearizable(map, requester, request);
     if (isWrite && !this.#deduplicator.isFirst(sender, requestId)) return;
     if (requester === undefined || requester === map.self || map.isLost(requester)) return;
-    const isQueued = this.#farLinks.isFar(requester) && !bypassesQueue(request);
+    const isQueued = map.isFar(requester) && !bypassesQueue(request);
     const priority = isQueued ? priorityOf(request) : undefined;
     const reply = (response: Reply) => this.#reply(requester, requestId, response, priority);
     const from = message.kind === 'relayed' ? message.requester : sender;
@@ -607,17 +607,11 @@ export class RemotePeers implements Peers, Receiver {
 
   /** Adds `#message` to the frame for `member`. */
   #enqueue(member: MemberIndex): void {
-    const outbox = this.#outboxes[member] ?? this.#outboxTo(member);
+    const outbox = (this.#outboxes[member] ??= new Outbox(this.#sender, this.#dependencies.map));
     if (this.#addressed.isEmpty) this.#flushAtTickEnd();
     if (outbox.isEmpty) this.#addressed.add(member);
     outbox.add(this.#message);
     if (outbox.isFull) this.#flush(member);
-  }
-
-  #outboxTo(member: MemberIndex): Outbox {
-    const outbox = new Outbox(this.#sender, this.#dependencies.map);
-    this.#outboxes[member] = outbox;
-    return outbox;
   }
 
   #flush(member: MemberIndex): void {
@@ -727,7 +721,7 @@ export class RemotePeers implements Peers, Receiver {
   /** Whether the member is nearby, and the other members all respond and can elect a leader. */
   #isEasilyReplaced(member: MemberIndex): boolean {
     const { map } = this.#dependencies;
-    if (map.dataCenterOf(member) !== map.dataCenterOf(map.self)) return false;
+    if (map.isFar(member)) return false;
     const isAvailable = (each: MemberIndex) => map.isAlive(each) && !map.isSilent(each);
     return (
       map.present.length > 2 && map.present.every((each) => each === member || isAvailable(each))

@@ -70,8 +70,7 @@ export class UnknownMembers {
     }
     if (nowMs < this.#contact.dueMs || map.epoch !== epoch) return true;
     const isSameCluster = clusterUuid !== undefined && identity.bytes?.equals(clusterUuid) === true;
-    const isComplete =
-      map.highestSeenEpoch <= epoch && present.every((member) => map.isAlive(member));
+    const isComplete = map.highestSeenEpoch <= epoch && map.areAllAlive();
     if (isComplete && !isSameCluster) {
       this.#contact.hasRequested = false;
       return false;

@@ -473,7 +473,7 @@ export class Controller {
   /** Whether no member knows a later topology. False unless all members respond. */
   async #isLatest(topology: PlacedTopology): Promise<boolean> {
     const { map } = this.#dependencies;
-    if (!map.present.every((member) => map.isAlive(member))) return false;
+    if (!map.areAllAlive()) return false;
     const states = await this.#pollStates();
     return map.topology === topology && map.present.every((member) => states.has(member));
   }

@@ -38,6 +38,7 @@ import {
 } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { checkPlacementPossible } from '../members/change-preview.ts';
+import { refuseUnknownDataCenter } from '../members/loss-guard.ts';
 import type { ChangeOutcome, MemberChanges } from '../members/member-changes.ts';
 import { type ChangeOptions, type KeyspacePlan, refuseUnconfirmed } from './keyspace-plan.ts';
 
@@ -94,11 +95,8 @@ export class DataCenterChanges {
   /** Lets the members of a data center hand over their writes and leave. Rejects like add(). */
   async remove(name: string, options: ChangeOptions = {}): Promise<DataCenterChange> {
     const map = this.#map;
-    if (!map.members.some(({ dataCenter }) => dataCenter === name)) {
-      const fix = `Its data centers are ${listDataCenters(map.members).join(', ')}.`;
-      throw badOption(`the cluster has no data center "${name}"`, fix);
-    }
-    const there = map.present.filter((member) => map.dataCenterOf(member) === name);
+    refuseUnknownDataCenter(map, name);
+    const there = map.listMembersIn(name);
     if (there.length > 0 && !there.some((member) => map.isAlive(member))) {
       const fix =
         'Nothing was changed. Start its nodes, or repair the link. If it will never return: ' +

@@ -1,7 +1,7 @@
 // Refuses a recovery or the loss of a data center while it is needless or unsafe. Neither can be
 // undone, so each refusal says what to do instead.
 
-import { KvorumError } from '../../../../base/errors.ts';
+import { badOption } from '../../../../base/errors.ts';
 import { ASK_OTHER_NODES } from '../../../../base/link-fault.ts';
 import { databaseOf, findKeyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { quorumOf } from '../../../consensus/proposer.ts';
@@ -45,11 +45,7 @@ export async function refuseLiveDataCenters(
   controller: Controller,
   names: readonly string[],
 ): Promise<void> {
-  for (const name of names) {
-    if (map.members.some(({ dataCenter }) => dataCenter === name)) continue;
-    const fix = `Its data centers are ${listDataCenters(map.members).join(', ')}.`;
-    throw new KvorumError('BAD_OPTION', `the cluster has no data center "${name}"`, fix);
-  }
+  for (const name of names) refuseUnknownDataCenter(map, name);
   const inside = map.present.filter((member) => names.includes(map.dataCenterOf(member)));
   const verdicts = await Promise.all(inside.map((each) => controller.isSilent(each)));
   const alive = inside.find((_, at) => !verdicts[at]);
@@ -57,7 +53,7 @@ export async function refuseLiveDataCenters(
   const name = map.dataCenterOf(alive);
   const why = `${map.machineOf(alive)} is alive, so ${name} cannot be given up`;
   const fix = `Stop its nodes first, or remove it gracefully: kvorum data-center remove ${name}`;
-  throw new KvorumError('BAD_OPTION', why, fix);
+  throw badOption(why, fix);
 }
 
 /**
@@ -75,7 +71,7 @@ export function refuseSilentSurvivors(map: ClusterMap, names: readonly string[])
   const fix =
     'Start them. If they are permanently dead, name their data center too, or run kvorum ' +
     `recover --lost ${map.machinesOf(down).join(',')}`;
-  throw new KvorumError('BAD_OPTION', why, fix);
+  throw badOption(why, fix);
 }
 
 /** Throws BAD_OPTION if the voters can decide, or if the missing voters have not been named. */
@@ -87,19 +83,14 @@ export function refuseNeedlessRecovery(
   if (hasQuorum) {
     const leaves = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
     const fix = leaves || 'No recovery is needed.';
-    throw new KvorumError(
-      'BAD_OPTION',
-      'recovery refused: enough voters are responding for a regular decision',
-      fix,
-    );
+    throw badOption('recovery refused: enough voters are responding for a regular decision', fix);
   }
   if (names.length === 0 && mayRegainQuorum) {
     const absent = down.map(({ member }) => map.machineOf(member)).join(',');
     const fix =
       `${ASK_OTHER_NODES} Start the voters that are down. If they are permanently dead: ` +
       `kvorum recover --lost ${absent}`;
-    throw new KvorumError(
-      'BAD_OPTION',
+    throw badOption(
       `recovery refused: these voters do not respond but have not been declared lost: ${absent}`,
       fix,
     );
@@ -130,7 +121,7 @@ export function checkDiscardedKeyspaces(
   const kept = named.find((each) => !lost.includes(each));
   if (kept !== undefined) {
     const why = `keyspace "${kept.name}" (${databaseOf(kept)}) has copies on the remaining nodes`;
-    throw new KvorumError('BAD_OPTION', why, 'Nothing was changed. Leave it out of --discard.');
+    throw badOption(why, 'Nothing was changed. Leave it out of --discard.');
   }
   if (lost.every((each) => named.includes(each))) return;
   const dataCenters = findLostDataCenters(current, next);
@@ -140,5 +131,12 @@ export function checkDiscardedKeyspaces(
     'Nothing was changed. To give up all these keys, and keep their keyspaces empty: kvorum ' +
     `data-center remove ${dataCenters.join(' ')} --lost --discard ${names.join(',')}. ` +
     'kvorum recover takes --discard too.';
-  throw new KvorumError('BAD_OPTION', why, fix);
+  throw badOption(why, fix);
+}
+
+/** Throws BAD_OPTION unless a member has ever been in the data center. */
+export function refuseUnknownDataCenter({ members }: ClusterMap, name: string): void {
+  if (members.some(({ dataCenter }) => dataCenter === name)) return;
+  const fix = `Its data centers are ${listDataCenters(members).join(', ')}.`;
+  throw badOption(`the cluster has no data center "${name}"`, fix);
 }

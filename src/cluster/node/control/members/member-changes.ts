@@ -269,7 +269,7 @@ export class MemberChanges {
 
   /** Whether any member is unreachable, perhaps because its address has changed. */
   get isAnyMissing(): boolean {
-    return this.#map.present.some((member) => !this.#map.isAlive(member));
+    return !this.#map.areAllAlive();
   }
 
   get isInMinority(): boolean {
@@ -600,8 +600,8 @@ export class MemberChanges {
     next: AgreedTopology,
     { plan, newNode, judgedKeyspaces }: PreviewOptions = {},
   ): Promise<ChangePreview> {
-    const { present, topology } = this.#map;
-    const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
+    const { topology } = this.#map;
+    const down = new Set(this.#map.listDown());
     const { planned, ...room } = await this.#room.forecast(withDownMembers(plan ?? next, down));
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = [...findShortKeyspaces(topology), ...adviseAddition(topology)].map(

@@ -70,9 +70,7 @@ export class HotNodeDetector {
     const { present, self } = map;
     // Compare only within this data center, because clients of other data centers use their own
     // nodes.
-    const localMembers = present.filter(
-      (member) => map.dataCenterOf(member) === map.dataCenterOf(self),
-    );
+    const localMembers = map.listMembersIn(map.dataCenterOf(self));
     if (id === undefined || localMembers.length < 2) return;
 
     const busyOf = (member: MemberIndex) => (map.loadOf(member).busyPercent ?? 0) / 100;

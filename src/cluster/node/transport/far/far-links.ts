@@ -66,11 +66,6 @@ export class FarLinks {
     return this.#links.size > 0;
   }
 
-  isFar(member: MemberIndex): boolean {
-    const { map } = this.#dependencies;
-    return map.dataCenterOf(member) !== map.dataCenterOf(map.self);
-  }
-
   linkTo(dataCenter: string): FarLink {
     const known = this.#links.get(dataCenter);
     if (known !== undefined) return known;
@@ -89,7 +84,9 @@ export class FarLinks {
 
   /** See FarConnection.isWorkingOff(). It is false for a near member. */
   isWorkingOff(member: MemberIndex, sentMs: number, nowMs: number): boolean {
-    return this.isFar(member) && this.connectionTo(member).isWorkingOff(sentMs, nowMs);
+    return (
+      this.#dependencies.map.isFar(member) && this.connectionTo(member).isWorkingOff(sentMs, nowMs)
+    );
   }
 
   /** Queues a message of a request. */
@@ -152,13 +149,13 @@ export class FarLinks {
   recordBulkFrom({ address }: Sender): void {
     const { clock, map } = this.#dependencies;
     const member = map.memberAt(address);
-    if (member === undefined || !this.isFar(member)) return;
+    if (member === undefined || !map.isFar(member)) return;
     this.#bulkReceivedMs[member] = clock.monotonicMs();
   }
 
   /** Drops all messages for the member. */
   reset(member: MemberIndex): void {
-    if (!this.isFar(member)) return;
+    if (!this.#dependencies.map.isFar(member)) return;
     this.connectionTo(member).reset();
     this.#sendSoon();
   }
