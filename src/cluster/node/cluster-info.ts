@@ -20,6 +20,7 @@ import {
   type ClusterStatus,
   HEALTHY,
   type MemberHealth,
+  type MemberReport,
   type MemberStatus,
   type OwnedRange,
   type Route,
@@ -117,7 +118,7 @@ function ownedRanges(map: ClusterMap, without?: MemberIndex): OwnedRange[] {
   return ranges;
 }
 
-export function memberStatus(map: ClusterMap, index: MemberIndex): MemberStatus {
+export function reportMember(map: ClusterMap, index: MemberIndex): MemberReport {
   const member = map.members[index] as ClusterMember;
   const { id, name, host, rack, dataCenter, capacity } = member;
   const { clientAddress, httpAddress, peerAddress } = member;
@@ -131,11 +132,17 @@ export function memberStatus(map: ClusterMap, index: MemberIndex): MemberStatus 
     clientAddress,
     httpAddress,
     peerAddress,
+    state: standingOf(map, index),
     slots: map.topology.slotCounts[index] as number,
+  };
+}
+
+export function memberStatus(map: ClusterMap, index: MemberIndex): MemberStatus {
+  return {
+    ...reportMember(map, index),
     isAlive: map.isAlive(index),
     health: memberHealth(map, index),
     outage: findOutage(map, index),
-    state: standingOf(map, index),
   };
 }
 
@@ -161,7 +168,7 @@ export function memberHealth(map: ClusterMap, index: MemberIndex): MemberHealth 
   };
 }
 
-export function standingOf(map: ClusterMap, index: MemberIndex): Standing {
+function standingOf(map: ClusterMap, index: MemberIndex): Standing {
   const { membership = 'in' } = map.members[index] as ClusterMember;
   const isNew = membership === 'in' && !map.topology.placement.owners.includes(index);
   return isNew ? 'joining' : membership;

@@ -1,17 +1,10 @@
 // What a node reports about the cluster: its members, their health, and the owners of slots.
 
-import type {
-  Address,
-  ClusterId,
-  ClusterUuid,
-  KeyspaceNumber,
-  NodeId,
-  Slot,
-} from '../../base/ids.ts';
+import type { ClusterId, ClusterUuid, KeyspaceNumber, NodeId, Slot } from '../../base/ids.ts';
 import type { LinkFault } from '../../base/link-fault.ts';
 import type { MemberState } from '../../dynamo/membership/failure-detector.ts';
 import { IDLE, type Load } from '../../dynamo/membership/gossip-message.ts';
-import { MEMBERSHIPS } from '../topology/topology.ts';
+import { MEMBERSHIPS, type MemberDescription } from '../topology/topology.ts';
 import type { ConditionKind } from './conditions/condition.ts';
 import type { StoppedCommands } from './data-centers/stopped-commands.ts';
 import type { ServedCommands } from './served-requests.ts';
@@ -63,26 +56,20 @@ export const STANDINGS = ['joining', ...MEMBERSHIPS] as const;
 
 export type Standing = (typeof STANDINGS)[number];
 
-export interface MemberStatus {
-  readonly id: NodeId;
-  readonly name: string;
-  readonly host: string;
-  readonly rack: string;
-  readonly dataCenter: string;
-  readonly capacity: number;
-  readonly clientAddress: Address;
-  readonly httpAddress: Address;
-  readonly peerAddress: Address;
+export interface MemberReport extends MemberDescription {
+  readonly state: Standing;
+  /** Number of slots for which the member is the first primary, whether it is alive or not. */
+  readonly slots: number;
+}
+
+export interface MemberStatus extends MemberReport {
   /**
    * Whether requests are sent to the member, which means that its health is `alive` or `suspect`.
    */
   readonly isAlive: boolean;
-  readonly state: Standing;
   readonly health: MemberHealth;
   /** Undefined while the member is alive. */
   readonly outage?: Outage | undefined;
-  /** Number of slots for which the member is the first primary, whether it is alive or not. */
-  readonly slots: number;
 }
 
 /** Why a member does not respond. An `unreachable` member may be serving other nodes. */

@@ -44,12 +44,16 @@ export const MEMBERSHIPS = ['in', 'leaving', 'gone', 'lost', 'standby'] as const
 
 export type Membership = (typeof MEMBERSHIPS)[number];
 
-export interface ClusterMember extends Member {
+/** What a node says about itself when it joins, and what reports show of a member. */
+export interface MemberDescription extends Member {
   /** The configured name, such as `n1`. */
   readonly name: string;
   readonly clientAddress: Address;
   readonly httpAddress: Address;
   readonly peerAddress: Address;
+}
+
+export interface ClusterMember extends MemberDescription {
   /** The node number used in dots and hints. By default it is derived from the id. */
   readonly number?: number | undefined;
   /** The member's state; `in` by default. */

@@ -3,10 +3,8 @@
 
 import type { Command } from 'commander';
 import { badOption } from '../../../base/errors.ts';
-import type {
-  MemberReport,
-  TopologyReport,
-} from '../../../cluster/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../../cluster/node/control/members/member-changes.ts';
+import type { MemberReport } from '../../../cluster/node/status.ts';
 import type { DataCenterChangeResponse } from '../../../server/api/data-center-changes.ts';
 import type { ListResponse } from '../../../server/api/keyspaces.ts';
 import { fetchJson, queryOf, sendJson } from '../../admin/http-request.ts';

@@ -3,10 +3,8 @@
 
 import type { Command } from 'commander';
 import { machineOf } from '../../../base/process-names.ts';
-import type {
-  MemberReport,
-  TopologyReport,
-} from '../../../cluster/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../../cluster/node/control/members/member-changes.ts';
+import type { MemberReport } from '../../../cluster/node/status.ts';
 import { memberPath, queryOf, sendJson } from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput } from '../terminal/output.ts';

@@ -7,9 +7,9 @@ import { formatByteSize } from '../../../base/size-text.ts';
 import type { ProposedChange } from '../../../cluster/node/control/members/change-preview.ts';
 import type {
   ChangePreview,
-  MemberReport,
   TopologyReport,
 } from '../../../cluster/node/control/members/member-changes.ts';
+import type { MemberReport } from '../../../cluster/node/status.ts';
 import { fetchJson, memberPath, queryOf, sendJson } from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson, printOutput } from '../terminal/output.ts';

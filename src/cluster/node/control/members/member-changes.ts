@@ -46,17 +46,18 @@ import {
   type AgreedTopology,
   type ClusterMember,
   isPresent,
+  type MemberDescription,
   type PartitionChoice,
 } from '../../../topology/topology.ts';
 import { encodeTopology } from '../../../topology/topology-codec.ts';
-import { standingOf } from '../../cluster-info.ts';
+import { reportMember } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { findShortKeyspaces } from '../../conditions/cluster-conditions.ts';
 import { formatCondition } from '../../conditions/condition.ts';
 import { listLayoutWarnings } from '../../data-centers/layout-warnings.ts';
 import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
 import { isInMinority } from '../../reachability.ts';
-import type { Standing } from '../../status.ts';
+import type { MemberReport } from '../../status.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
 import { withOwnRelease } from '../decisions/release-recorder.ts';
 import {
@@ -108,24 +109,6 @@ export interface TopologyReport {
 
 export interface ClusterProgress extends Pick<TopologyReport, 'moves'> {
   readonly rebuilds: readonly RebuildProgress[];
-}
-
-type MemberDescription = Omit<
-  ClusterMember,
-  | 'awayIn'
-  | 'configuredCapacity'
-  | 'number'
-  | 'membership'
-  | 'lastIncarnation'
-  | 'relief'
-  | 'historyStart'
-  | 'historyLostIn'
->;
-
-export interface MemberReport extends MemberDescription {
-  readonly state: Standing;
-  /** Number of slots for which the member is the first primary. */
-  readonly slots: number;
 }
 
 /** The description that a node sends of itself when it joins. */
@@ -216,21 +199,7 @@ export class MemberChanges {
   }
 
   report(): TopologyReport {
-    const { clusterId, epoch, slotCounts, voters } = this.#map.topology;
-    const described = this.#map.members.map((known, index): MemberReport => {
-      const {
-        awayIn,
-        configuredCapacity,
-        number,
-        membership,
-        lastIncarnation,
-        relief,
-        historyStart,
-        historyLostIn,
-        ...member
-      } = known;
-      return { ...member, state: standingOf(this.#map, index), slots: slotCounts[index] as number };
-    });
+    const { clusterId, epoch, voters } = this.#map.topology;
     const names = voters.map(({ member }) => this.#map.nameOf(member));
     const clusterUuid = this.#identity.uuid;
     return {
@@ -238,7 +207,7 @@ export class MemberChanges {
       clusterUuid,
       epoch,
       release: this.#map.release,
-      members: described,
+      members: this.#map.members.map((_, index) => reportMember(this.#map, index)),
       voters: names,
       isInMinority: this.isInMinority,
       moves: this.#progress.moves,
