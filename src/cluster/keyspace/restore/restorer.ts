@@ -36,7 +36,6 @@ import { EMPTY_VECTOR } from '../../../dynamo/causality/version-vector.ts';
 import { visibleSiblings } from '../../../dynamo/objects/expiring-head.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
-import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import { type Chunk, readChunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
 import type { Load } from '../../../dynamo/protocol/messages/page-commands.ts';
@@ -50,6 +49,7 @@ import {
 } from '../../../parts/datatypes/inlining.ts';
 import { compareKeys } from '../slot-reads/merged-changes.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
+import { decodeItems } from '../slot-reads/slot-items.ts';
 import { decodeParts, type SlotPart } from '../slot-reads/slot-part.ts';
 import type { SavedKey } from './restore-batches.ts';
 import {
@@ -346,13 +346,10 @@ interface FoundKey {
 }
 
 function decodeKeys(keyspace: KeyspaceNumber, { items }: SlotPart): FoundKey[] {
-  const found: FoundKey[] = [];
-  const reader = new ItemReader(keyspace, items);
-  while (reader.next()) {
-    const at = { keyspace, slot: reader.key.slot, key: reader.key.view() };
-    found.push({ at, object: reader.value.view() });
-  }
-  return found;
+  return decodeItems(items).map(({ slot, key, object }) => ({
+    at: { keyspace, slot, key },
+    object,
+  }));
 }
 
 function startOf([first]: readonly SlotPart[]): CopyPosition | undefined {

@@ -1,6 +1,6 @@
-// Merges the changed keys that several members have listed from the same position, for incremental
-// backups and for the change feed. Each member stops where its reply is full. The merged listing
-// ends at the earliest of these positions, because it would lack that member's keys beyond it.
+// Merges the keys that several members have listed from the same position, for backups and for the
+// change feed. Each member stops where its reply is full. The merged listing ends at the earliest
+// of these positions, because it would lack that member's keys beyond it.
 
 import type { Slot } from '../../../base/ids.ts';
 import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';

@@ -25,7 +25,8 @@ import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { CopiesReply, CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
 import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
 import { type CopySource, noResponseError } from './copy-source.ts';
-import { encodeItems } from './slot-items.ts';
+import { type KeyReports, mergeChanges } from './merged-changes.ts';
+import { decodeItems, encodeItems, type SlotItem } from './slot-items.ts';
 import { encodedBytesMax, encodeParts, type SlotPart } from './slot-part.ts';
 import type { SlotSurvey, SlotVerdict } from './slot-survey.ts';
 
@@ -226,29 +227,18 @@ export class QuorumCopies {
   }
 
   async #mergedPortion(range: SourceRange): Promise<Copies> {
-    const { keyspace, members, start } = range;
-    const { slot } = start;
+    const { keyspace, members } = range;
     const replies = await Promise.all(members.map((member) => this.#copyOf(member, range)));
-    const end = commonEnd(replies);
-    const found = new Map<string, { readonly at: KeyAt; readonly copies: Buffer[] }>();
-    for (const { items } of replies) {
-      const reader = new ItemReader(keyspace, items);
-      while (reader.next()) {
-        const key = reader.key.view();
-        if (end !== undefined && Buffer.compare(key, end) > 0) break;
-        const name = key.toString('latin1');
-        const known = found.get(name) ?? { at: { keyspace, slot, key }, copies: [] };
-        found.set(name, known);
-        known.copies.push(reader.value.view());
-      }
-    }
-    const inOrder = [...found.values()].sort((a, b) => Buffer.compare(a.at.key, b.at.key));
-    const items = await fanOut(inOrder, MERGE_CONCURRENCY, async ({ at, copies }) => {
-      if (areSame(copies, members.length)) return { ...at, object: copies[0] as Buffer };
+    const listings = replies.map(({ items, next }) => ({ items: decodeItems(items), next }));
+    const { keys, next } = mergeChanges(listings);
+    const items = await fanOut(keys, MERGE_CONCURRENCY, async (copies) => {
+      const [first] = copies;
+      if (isUnanimous(copies, members.length)) return first;
+      const at = { keyspace, slot: first.slot, key: first.key };
       const object = await this.#merged(at, members);
       return object.siblings.length === 0 ? [] : { ...at, object: encodeObject(object) };
     });
-    return { items: encodeItems(items.flat()), next: end && { slot, after: end } };
+    return { items: encodeItems(items.flat()), next };
   }
 
   /**
@@ -348,22 +338,14 @@ function lastWithSameSource(survey: SlotSurvey, slots: readonly Slot[], from: nu
   return end;
 }
 
-/**
- * Returns the key up to which all responses are complete, or undefined if they all reach the end of
- * the slot.
- */
-function commonEnd(replies: readonly CopiesReply[]): Buffer | undefined {
-  let end: Buffer | undefined;
-  for (const { next } of replies) {
-    const after = next?.after;
-    if (after !== undefined && (end === undefined || Buffer.compare(after, end) < 0)) end = after;
-  }
-  return end;
-}
-
-function areSame(copies: readonly Buffer[], count: number): boolean {
-  const [first, ...others] = copies as [Buffer, ...Buffer[]];
-  return copies.length === count && others.every((each) => each.equals(first));
+/** Whether each of `memberCount` members has listed the same copy of the key. */
+export function isUnanimous(
+  [first, ...others]: KeyReports<SlotItem>,
+  memberCount: number,
+): boolean {
+  return (
+    1 + others.length === memberCount && others.every(({ object }) => object.equals(first.object))
+  );
 }
 
 function migratingError(): KvorumError {

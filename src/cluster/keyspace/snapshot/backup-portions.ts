@@ -16,7 +16,7 @@ import type {
 } from '../../../dynamo/protocol/messages/snapshot-messages.ts';
 import { noResponseError } from '../slot-reads/copy-source.ts';
 import { isCovered, type KeyReports, mergeChanges } from '../slot-reads/merged-changes.ts';
-import { areInSameWindow, type QuorumCopies } from '../slot-reads/quorum-copies.ts';
+import { areInSameWindow, isUnanimous, type QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { decodeItems, encodeItems, REMOVED, type SlotItem } from '../slot-reads/slot-items.ts';
 import { splitDigest, UNKNOWN_DIGEST } from '../slot-reads/slot-part.ts';
 import type { SlotSurvey, SlotVerdict } from '../slot-reads/slot-survey.ts';
@@ -63,8 +63,7 @@ export async function outlineKeyspace(slots: SnapshotSlots): Promise<KeyspaceOut
     const verdict = survey.verdictOn(slot as Slot);
     // The backup reads such a slot in any case, and then learns its source.
     if (verdict instanceof KvorumError || verdict.digest === undefined) return undefined;
-    if (!equalSources.has(verdict.members)) equalSources.set(verdict.members, sourceOf(verdict));
-    return equalSources.get(verdict.members);
+    return equalSources.getOrInsertComputed(verdict.members, () => sourceOf(verdict));
   });
   return { digests, flushed, cursor: { positions, sources } };
 }
@@ -220,8 +219,7 @@ class PortionReader {
     const unread: Buffer[] = [];
     for (const copies of listed) {
       const [first] = copies;
-      const equal = copies.filter(({ object }) => object.equals(first.object));
-      if (equal.length === memberCount) items.push(first);
+      if (isUnanimous(copies, memberCount)) items.push(first);
       else unread.push(first.key);
     }
     while (unread.length > 0) {
