@@ -167,11 +167,20 @@ function append(borders: number[], from: number, end: number): void {
  * Returns the maximal spans in which every table is constant. Each table has one value per slot.
  */
 export function uniformSpans(...tables: readonly (Uint8Array | Uint16Array)[]): SlotSpan[] {
-  const starts = new Set([0, SLOT_COUNT]);
+  const starts = new Set([0]);
   for (const table of tables) addChanges(table, starts);
+  return spansStartingAt(starts);
+}
+
+/** Returns the maximal spans that lie within one span of each list. Both lists cover all slots. */
+export function commonSpans(some: readonly SlotSpan[], others: readonly SlotSpan[]): SlotSpan[] {
+  return spansStartingAt(new Set([...some, ...others].map(({ fromSlot }) => fromSlot)));
+}
+
+function spansStartingAt(starts: ReadonlySet<number>): SlotSpan[] {
   const sorted = [...starts].sort((a, b) => a - b) as Slot[];
-  return sorted.slice(1).map((end, at) => {
-    return { fromSlot: sorted[at] as Slot, toSlot: (end - 1) as Slot };
+  return sorted.map((fromSlot, at) => {
+    return { fromSlot, toSlot: ((sorted[at + 1] ?? SLOT_COUNT) - 1) as Slot };
   });
 }
 

@@ -20,7 +20,7 @@ import { covers, EMPTY_VECTOR } from '../../dynamo/causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { type ConflictRule, type Keyspace, mergeCopies } from '../../dynamo/protocol/keyspace.ts';
 import type { IntentSummary } from '../../dynamo/protocol/messages/log-messages.ts';
-import { callPeer, type PeerResponse } from '../../dynamo/protocol/peers.ts';
+import { callPeer } from '../../dynamo/protocol/peers.ts';
 import type { GetOutcome } from '../../dynamo/protocol/request.ts';
 import type { LogContext } from '../../log/leader/log/log-context.ts';
 import { findIntentOfKey } from '../../log/leader/log/open-transactions.ts';
@@ -246,13 +246,7 @@ async function fetchReport(
   member: MemberIndex,
   at: KeyAt,
 ): Promise<ReplicaReport> {
-  return reportFromResponse(
-    member,
-    await callPeer(peers, member, { ...at, kind: 'read-version' }, requestMs),
-  );
-}
-
-function reportFromResponse(member: MemberIndex, response: PeerResponse): ReplicaReport {
+  const response = await callPeer(peers, member, { ...at, kind: 'read-version' }, requestMs);
   if (response.kind === 'version') return report(member, response.version);
   const why = response.kind === 'refused' ? response.why : undefined;
   return { member, state: why === undefined ? 'silent' : 'refuses', version: undefined, why };

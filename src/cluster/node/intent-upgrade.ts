@@ -97,7 +97,7 @@ export class IntentUpgrade implements PendingIntents {
   }
 
   #add({ keyspace, slot }: SlotAt): void {
-    this.#pending.set(keyspace, (this.#pending.get(keyspace) ?? new Set<Slot>()).add(slot));
+    this.#pending.getOrInsert(keyspace, new Set()).add(slot);
     void this.#finishAll();
   }
 

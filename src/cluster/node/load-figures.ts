@@ -1,6 +1,7 @@
 // Collects the figures on disk space and load that a node tells the other members.
 
 import type { DiskSpace } from '../../base/host/host.ts';
+import { sum } from '../../base/lists/sums.ts';
 import type { Demand } from '../../dynamo/admission/client-weight.ts';
 import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
 import { diskUsageFraction } from '../topology/load-trend.ts';
@@ -25,7 +26,7 @@ export function collectLoadFigures(
     hints,
     stalledGroups,
     report,
-    requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
+    requests: sum(outcomes.flatMap((counts) => Object.values(counts))),
     refused: admission.refusedForLoad + stalls.refused,
   };
 }
@@ -49,8 +50,4 @@ export function describeDemand(
 
 function percentOf(bytes: number, { totalBytes }: DiskSpace): number {
   return totalBytes === 0 ? 0 : Math.round((100 * bytes) / totalBytes);
-}
-
-function totalOf(counts: Readonly<Record<string, number>>): number {
-  return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }

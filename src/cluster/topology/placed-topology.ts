@@ -5,7 +5,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import { type ClusterId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { UNNUMBERED_RELEASE } from '../../base/release.ts';
-import { SlotSet, type SlotSpan, uniformSpans } from '../../base/slot-set.ts';
+import { commonSpans, SlotSet, type SlotSpan, uniformSpans } from '../../base/slot-set.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type { OtherSide } from '../../dynamo/protocol/cluster-view.ts';
 import { haveSameLevels, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
@@ -224,10 +224,8 @@ export class PlacedTopology implements AgreedTopology {
   ): Uint32Array {
     const since = new Uint32Array(SLOT_COUNT).fill(this.epoch);
     if (before === undefined) return since;
-    const firsts = new Set([...before.spans, ...this.spans].map(({ fromSlot }) => fromSlot));
-    const starts = [...firsts].sort((a, b) => a - b);
-    for (const [at, from] of starts.entries()) {
-      const end = starts[at + 1] ?? SLOT_COUNT;
+    for (const { fromSlot: from, toSlot } of commonSpans(before.spans, this.spans)) {
+      const end = toSlot + 1;
       if (!haveSameMembers(before.primaries(keyspace, from), this.primaries(keyspace, from)))
         continue;
       if (earlier === undefined) since.fill(0, from, end);
@@ -307,8 +305,7 @@ export class PlacedTopology implements AgreedTopology {
       known.set(others, replicas);
     }
     if (replicas !== primaries || !this.changesLevels(keyspace.number)) return replicas;
-    if (!this.#sameReplicas.has(primaries)) this.#sameReplicas.set(primaries, [...primaries]);
-    return this.#sameReplicas.get(primaries) as Members;
+    return this.#sameReplicas.getOrInsertComputed(primaries, () => [...primaries]);
   }
 
   /** Returns the first keyspace with the same replicas and handovers in every slot. */

@@ -36,8 +36,7 @@ export function brokenLinksOf(map: ClusterMap, member: MemberIndex): MemberIndex
 export function findBrokenLinks(map: ClusterMap): HealthCondition[] {
   const peersByName = new Map<string, Set<string>>();
   const add = (from: MemberIndex, to: MemberIndex) => {
-    const name = map.nameOf(from);
-    peersByName.set(name, (peersByName.get(name) ?? new Set<string>()).add(map.nameOf(to)));
+    peersByName.getOrInsert(map.nameOf(from), new Set()).add(map.nameOf(to));
   };
   for (const member of map.present.filter((each) => map.isRunning(each))) {
     for (const peer of brokenLinksOf(map, member).filter((each) => map.isRunning(each))) {

@@ -20,6 +20,7 @@ import {
 } from '../../../base/ids.ts';
 import { isFirstProcess } from '../../../base/process-names.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { totalOf } from '../../../dynamo/ring/replica-rule.ts';
 import {
   readAddressRecord,
   readIdentity,
@@ -140,10 +141,7 @@ function refuseMissingKeys(original: AgreedTopology, clone: AgreedTopology): voi
   if (original.members.every((member, index) => isPresent(member) === isKept[index])) return;
   // Of a configured keyspace, the topology has only the number of copies.
   const keyspaces = original.copies?.map(({ copies, name, number }) => {
-    const placed =
-      typeof copies === 'number'
-        ? { n: copies }
-        : { n: Object.values(copies).reduce((sum, each) => sum + each, 0), copies };
+    const placed = typeof copies === 'number' ? { n: copies } : { n: totalOf(copies), copies };
     return { ...DEFAULT_KEYSPACE, name, number, r: 1, w: 1, ...placed } as Keyspace;
   });
   const topology = new PlacedTopology({ ...original, keyspaces: keyspaces ?? [DEFAULT_KEYSPACE] });

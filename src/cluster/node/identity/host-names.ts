@@ -46,8 +46,7 @@ export class HostNames {
   }
 
   #readIps(name: string): readonly string[] {
-    const lookup = this.#lookups.get(name) ?? { ips: undefined, dueMs: Number.NEGATIVE_INFINITY };
-    this.#lookups.set(name, lookup);
+    const lookup = this.#lookups.getOrInsert(name, { ips: undefined, dueMs: -Infinity });
     if (lookup.dueMs <= this.#clock.monotonicMs()) void this.#lookUp(name, lookup);
     return lookup.ips ?? [];
   }

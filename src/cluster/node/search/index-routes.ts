@@ -26,9 +26,7 @@ export class IndexRoutes<Index extends { readonly definition: IndexDefinition }>
     for (const index of indexes) {
       // A key has at most one prefix of such a set.
       for (const prefix of new PrefixSet(index.definition.prefixes).prefixes) {
-        const others = this.#byPrefix.get(prefix);
-        if (others === undefined) this.#byPrefix.set(prefix, [index]);
-        else others.push(index);
+        this.#byPrefix.getOrInsert(prefix, []).push(index);
       }
     }
     const all = [...this.#byPrefix.keys()];

@@ -14,6 +14,7 @@
 // definition then lets the survivors hand over to each other, after which they have the same data.
 
 import type { Slot } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { type ConsistencyLevel, majority } from '../../../dynamo/protocol/consistency-level.ts';
 import {
   type Copies,
@@ -151,10 +152,9 @@ function isMovingToLostMembers(current: PlacedTopology, next: AgreedTopology): b
       const primaries = layout.tableOf(keyspace).primaries(slot);
       return !primaries.some((member) => isPresent(next.members[member] as ClusterMember));
     };
-    const sizes = current.served.map((keyspace) => {
+    return sumOf(current.served, (keyspace) => {
       return current.slotsWhere((slot) => isOrphan(keyspace, slot)).size;
     });
-    return sizes.reduce((sum, size) => sum + size, 0);
   };
   return countOrphans(to) > countOrphans(from);
 }

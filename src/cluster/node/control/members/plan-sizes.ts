@@ -1,7 +1,6 @@
 // Computes how many bytes each member gains and releases by a plan, from the sizes that the nodes
 // have reported for its slots (disk-survey.ts).
 
-import { SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
 import { machineOf } from '../../../../base/process-names.ts';
 import type { SlotSpan } from '../../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
@@ -12,24 +11,13 @@ import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { type ClusterMember, isPresent } from '../../../topology/topology.ts';
 import type { DiskReport } from './disk-survey.ts';
 
-export interface Plan {
+export interface SurveyedPlan {
   readonly current: PlacedTopology;
   /** Its migration begins where that of `current` ends. */
   readonly planned: PlacedTopology;
-}
-
-export interface SurveyedPlan extends Plan {
+  /** Spans of slots that have the same members in each layout of the two topologies. */
   readonly spans: readonly SlotSpan[];
   readonly reports: ReadonlyMap<string, Omit<DiskReport, 'moveBytesPerSecond'>>;
-}
-
-/** Returns the spans of slots that have the same members in each layout of the two topologies. */
-export function listCommonSpans({ current, planned }: Plan): SlotSpan[] {
-  const firsts = new Set([...current.spans, ...planned.spans].map(({ fromSlot }) => fromSlot));
-  const starts = [...firsts].sort((a, b) => a - b);
-  return starts.map((fromSlot, at) => {
-    return { fromSlot, toSlot: ((starts[at + 1] ?? SLOT_COUNT) - 1) as Slot };
-  });
 }
 
 /** Returns the change of each member that is present, by the data of these keyspaces. */

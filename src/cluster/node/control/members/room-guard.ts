@@ -7,6 +7,7 @@
 import type { Clock } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../../base/ids.ts';
 import { sumOf } from '../../../../base/lists/sums.ts';
+import { commonSpans } from '../../../../base/slot-set.ts';
 import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { forecastRoom, type NodeDisk, type RoomForecast } from '../../../topology/disk-room.ts';
 import { SPREAD_FOR_DISK } from '../../../topology/partition-decision.ts';
@@ -17,7 +18,7 @@ import type { ClusterMap } from '../../cluster-map.ts';
 import { withNextPlan } from './change-preview.ts';
 import type { DiskSurvey } from './disk-survey.ts';
 import { findKeyspaceToSpread, listCopiedKeyspaces } from './gathered-copies.ts';
-import { computeDataChanges, findDisk, listCommonSpans, type SurveyedPlan } from './plan-sizes.ts';
+import { computeDataChanges, findDisk, type SurveyedPlan } from './plan-sizes.ts';
 
 export type { NodeDisk, RoomForecast } from '../../../topology/disk-room.ts';
 
@@ -121,7 +122,7 @@ export class RoomGuard {
   async #survey(planned: PlacedTopology, newcomer?: Newcomer): Promise<SurveyedPlan> {
     const { map, survey } = this.#dependencies;
     const current = map.topology;
-    const spans = listCommonSpans({ current, planned });
+    const spans = commonSpans(current.spans, planned.spans);
     return { current, planned, spans, reports: withNewcomer(await survey.run(spans), newcomer) };
   }
 

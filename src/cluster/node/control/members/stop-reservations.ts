@@ -71,8 +71,7 @@ export class StopReservations {
     const { clock, map } = this.#dependencies;
     if (map.memberNumbered(node) !== undefined) {
       const endMs = clock.monotonicMs() + Math.min(forMs, RESERVATION_MS);
-      const byToken = this.#reservations.get(node) ?? new Map();
-      this.#reservations.set(node, byToken.set(token, { generation, endMs }));
+      this.#reservations.getOrInsert(node, new Map()).set(token, { generation, endMs });
     }
     return { kind: 'reserved', nodes: this.#listReserved() };
   }
