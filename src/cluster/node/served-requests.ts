@@ -5,14 +5,16 @@
 // metrics and the Redis server all use these functions, so they always agree.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { majority } from '../../dynamo/protocol/consistency-level.ts';
 import { isPlainDatabase, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import {
   type Clause,
-  countsTowardClause,
+  countInClause,
   defaultRequirement,
   isMet,
+  isMetBy,
   type QuorumRequirement,
 } from '../../dynamo/protocol/quorum-requirement.ts';
 import type { PreferenceList } from '../../dynamo/ring/preference-list.ts';
@@ -141,9 +143,9 @@ class Outcomes {
     for (const list of layout.listsOf(keyspace)) {
       const alive = list.primaries.filter((member) => view.isAlive(member));
       const hasWriteQuorum =
-        writeRequirement !== undefined && areAlive(list, writeRequirement, view);
+        writeRequirement !== undefined && isMetBy(writeRequirement, alive, view);
       if (readRequirement !== undefined) {
-        const isServed = areAlive(list, readRequirement, view);
+        const isServed = isMetBy(readRequirement, alive, view);
         this.#strings.reads.push(isServed);
         if (keyspace.isActiveActive) this.#mergeable.reads.push(isServed);
         // A read that the replicas cannot confirm runs on the leader, which waits as for a write.
@@ -197,14 +199,6 @@ function extentOf(served: readonly boolean[]): Extent {
  * Whether enough primaries are alive. Only primaries count for reads: a fallback has only what was
  * written since it took over, and cannot tell whether older data exists.
  */
-function areAlive(
-  { primaries }: PreferenceList,
-  need: QuorumRequirement,
-  view: MemberView,
-): boolean {
-  const alive = primaries.filter((member) => view.isAlive(member));
-  return need.every((clause) => isMet(clause, (each) => countOf(alive, each, view)));
-}
 
 /**
  * Whether a write can succeed, counted as the coordinator does: at least one copy must be on a
@@ -224,20 +218,14 @@ function isWritable(
   if (owners.length === 0 && !(isOrphaned && keyspace.isSloppy)) return false;
   const candidates = keyspace.isSloppy ? [...owners, ...writableAmong(fallbacks)] : owners;
   const availableFor = (clause: Clause) =>
-    Math.min(countOf(primaries, clause, view), countOf(candidates, clause, view));
+    Math.min(countInClause(view, primaries, clause), countInClause(view, candidates, clause));
   const countAvailable = (clause: Clause) => {
     if (clause.dataCenter !== undefined || keyspace.copies === undefined) {
       return availableFor(clause);
     }
     // A fallback substitutes only for primaries of its own data center.
-    const each = Object.keys(keyspace.copies).map((dataCenter) =>
-      availableFor({ ...clause, dataCenter }),
-    );
-    return each.reduce((sum, count) => sum + count, 0);
+    const dataCenters = Object.keys(keyspace.copies);
+    return sumOf(dataCenters, (dataCenter) => availableFor({ ...clause, dataCenter }));
   };
   return need.every((clause) => isMet(clause, countAvailable));
-}
-
-function countOf(members: readonly MemberIndex[], clause: Clause, view: MemberView): number {
-  return members.filter((member) => countsTowardClause(clause, view, member)).length;
 }

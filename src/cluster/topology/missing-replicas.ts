@@ -8,7 +8,7 @@ import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type { OtherSide } from '../../dynamo/protocol/cluster-view.ts';
 import { majority } from '../../dynamo/protocol/consistency-level.ts';
 import {
-  countsTowardClause,
+  countInClause,
   defaultRequirement,
   fromAny,
   type MemberLocations,
@@ -21,10 +21,7 @@ export function canMigrateWithout(
   locations: MemberLocations,
 ): boolean {
   const meets = (members: readonly MemberIndex[], need: QuorumRequirement) => {
-    return need.every((clause) => {
-      const counted = members.filter((member) => countsTowardClause(clause, locations, member));
-      return counted.length >= clause.needed;
-    });
+    return need.every((clause) => countInClause(locations, members, clause) >= clause.needed);
   };
   return sides.every((side) => {
     const missing = side.primaries.filter(isMissing);

@@ -19,8 +19,7 @@ import {
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { SendRequest } from '../../../dynamo/protocol/peers.ts';
 import {
-  type Clause,
-  countsTowardClause,
+  countInClause,
   intersects,
   limitedTo,
   mayCountRebuilding,
@@ -272,10 +271,6 @@ export function findUnseenDataCenters(
 
 function meets(view: ClusterView, members: readonly MemberIndex[], need: QuorumRequirement) {
   return need.every((clause) => countInClause(view, members, clause) >= clause.needed);
-}
-
-function countInClause(view: ClusterView, members: readonly MemberIndex[], clause: Clause): number {
-  return members.filter((member) => countsTowardClause(clause, view, member)).length;
 }
 
 function listDataCenters(view: ClusterView, members: readonly MemberIndex[]): string[] {

@@ -15,7 +15,7 @@ import {
   type Keyspace,
 } from '../../../../dynamo/protocol/keyspace.ts';
 import {
-  countsTowardClause,
+  countInClause,
   defaultRequirement,
 } from '../../../../dynamo/protocol/quorum-requirement.ts';
 import { applyRecords } from '../../../topology/keyspace-records.ts';
@@ -100,9 +100,7 @@ function assessKeyspace(map: ClusterMap, { number }: Keyspace, { members }: Agre
     if (keyspace.isLinearizable) return formsMajority(keyspace, lost, slot);
     return lost.some((home) => {
       const need = defaultRequirement(keyspace, 'W', map.dataCenterOf(home));
-      return need?.every((clause) => {
-        return lost.filter((each) => countsTowardClause(clause, map, each)).length >= clause.needed;
-      });
+      return need?.every((clause) => countInClause(map, lost, clause) >= clause.needed);
     });
   };
   // If the copies are a total, a fallback stands in for a primary of any data center.
