@@ -45,7 +45,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   {
     name: 'a moved node follows any branch with its origin',
     file: 'src/cluster/node/identity/lineage.ts',
-    text: 'if (isSame(parent, identity.bytes)) return true;',
+    text: 'if (identity.has(parent)) return true;',
     becomes: 'return true;',
   },
   {

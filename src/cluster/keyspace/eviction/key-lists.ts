@@ -7,7 +7,7 @@
 //
 //   u32 hash · u32 counted bytes · f64 time of the write · f64 expiry · u16 key length · key
 
-import { ByteSpan } from '../../../base/bytes.ts';
+import { ByteSpan, NO_BYTES } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 
 /** The eviction metadata of a live key. One object is reused for many keys. */
@@ -49,8 +49,6 @@ interface List {
   length: number;
 }
 
-const NO_RECORDS = Buffer.alloc(0);
-
 export class KeyLists {
   readonly #budget: ListBudget;
   readonly #lists = new Map<Slot, List>();
@@ -70,7 +68,7 @@ export class KeyLists {
     const budget = this.#budget;
     if (budget.usedBytes + LIST_OVERHEAD_BYTES > budget.bytesMax) return;
     budget.usedBytes += LIST_OVERHEAD_BYTES;
-    this.#lists.set(slot, { buffer: NO_RECORDS, length: 0 });
+    this.#lists.set(slot, { buffer: NO_BYTES, length: 0 });
   }
 
   drop(slot: Slot): void {

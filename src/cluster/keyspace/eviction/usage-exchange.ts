@@ -3,7 +3,7 @@
 // all other nodes: frequently while clients are active, and on demand before it rejects a write or
 // evicts. A cluster that never had a limit sends nothing.
 
-import { ByteWriter } from '../../../base/bytes.ts';
+import { ByteWriter, NO_BYTES } from '../../../base/bytes.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { Usage, UsageReply } from '../../../dynamo/protocol/messages/usage-messages.ts';
@@ -36,7 +36,6 @@ const INFORMED_MS = 2 * (IDLE_INTERVAL_MS + RESPONSE_TIMEOUT_MS);
  * Size limit of the accesses queued for one member (65,536 accesses). Further accesses are dropped.
  */
 const OUTBOX_BYTES_MAX = 256 * 1024;
-const NO_ACCESSES = Buffer.alloc(0);
 
 export class UsageExchange {
   readonly #context: ReplicationContext;
@@ -94,7 +93,7 @@ export class UsageExchange {
 
   takeAccesses(member: MemberIndex | undefined): Buffer {
     const outbox = member === undefined ? undefined : this.#outboxes[member];
-    if (outbox === undefined || outbox.length === 0) return NO_ACCESSES;
+    if (outbox === undefined || outbox.length === 0) return NO_BYTES;
     const accesses = outbox.copy();
     outbox.clear();
     return accesses;

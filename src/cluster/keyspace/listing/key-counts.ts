@@ -1,12 +1,9 @@
 // Counts the keys of a keyspace for DBSIZE and INFO. The engine keeps a count for each slot, so no
 // key is read, except for the keys of open intents.
 
-import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { SlotSet } from '../../../base/slot-set.ts';
-import { readVersion } from '../../../dynamo/causality/object-format.ts';
-import { hasLiveSibling } from '../../../dynamo/causality/siblings.ts';
 import { countLocalKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
@@ -15,6 +12,7 @@ import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { callPeer } from '../../../dynamo/protocol/peers.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import { hasLiveValue } from './random-key.ts';
 
 /** A count reads this many keys of intents, and waits for the intents of all further keys. */
 const EXAMINED_KEYS_MAX = 1_000;
@@ -35,9 +33,7 @@ export async function whenCountable(
   { keyspace, sender, slots }: CountedSlots,
 ): Promise<void> {
   const isLive = (object: Buffer | undefined) => {
-    return (
-      object !== undefined && hasLiveSibling(readVersion(new ByteReader(object)), view.wallMs())
-    );
+    return object !== undefined && hasLiveValue(object, view.wallMs());
   };
   const unapplied = await marks.listUnappliedKeys(keyspace, { sender });
   for (const [index, at] of unapplied.filter(({ slot }) => slots.has(slot)).entries()) {

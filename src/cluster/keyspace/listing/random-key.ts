@@ -163,7 +163,7 @@ async function isLiveEntry(
   return hasLiveValue(stored.value, view.wallMs());
 }
 
-function hasLiveValue(object: Buffer, nowMs: number): boolean {
+export function hasLiveValue(object: Buffer, nowMs: number): boolean {
   return hasLiveSibling(readVersion(new ByteReader(object)), nowMs);
 }
 

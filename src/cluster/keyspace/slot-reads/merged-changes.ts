@@ -2,14 +2,9 @@
 // change feed. Each member stops where its reply is full. The merged listing ends at the earliest
 // of these positions, because it would lack that member's keys beyond it.
 
-import type { Slot } from '../../../base/ids.ts';
+import type { SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
 import { commonEnd, hasPassed } from '../listing/key-positions.ts';
-
-interface ListedKey {
-  readonly slot: Slot;
-  readonly key: Buffer;
-}
 
 export interface MemberChanges<Item> {
   readonly items: readonly Item[];
@@ -27,7 +22,7 @@ export interface MergedChanges<Item> {
   readonly next: CopyPosition | undefined;
 }
 
-export function mergeChanges<Item extends ListedKey>(
+export function mergeChanges<Item extends SlotKey>(
   listings: readonly MemberChanges<Item>[],
 ): MergedChanges<Item> {
   const next = commonEnd(listings);
@@ -42,10 +37,10 @@ export function mergeChanges<Item extends ListedKey>(
 }
 
 /** Whether a listing that continues at `next` has already passed the key. */
-export function isCovered({ slot, key }: ListedKey, next: CopyPosition | undefined): boolean {
+export function isCovered({ slot, key }: SlotKey, next: CopyPosition | undefined): boolean {
   return next === undefined || hasPassed(next, slot, key);
 }
 
-export function compareKeys(a: ListedKey, b: ListedKey): number {
+export function compareKeys(a: SlotKey, b: SlotKey): number {
   return a.slot - b.slot || Buffer.compare(a.key, b.key);
 }

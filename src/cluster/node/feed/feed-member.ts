@@ -8,13 +8,12 @@
 // keys are listed as changed, and their read waits. An open intent or a slow leader therefore
 // holds up only the consumers that read one of the written keys.
 
-import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import {
   encodeObject,
   isMergedFormat,
-  readVersion,
+  lengthOfVersion,
 } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
@@ -204,7 +203,5 @@ export class FeedMember {
 /** A counter or a table may differ between copies with the same version, so it stays whole. */
 function cutAfterVersion(object: Buffer): Buffer {
   if (isMergedFormat(object[0] as number)) return object;
-  const reader = new ByteReader(object);
-  readVersion(reader);
-  return object.subarray(0, reader.at);
+  return object.subarray(0, lengthOfVersion(object));
 }

@@ -392,9 +392,7 @@ export class AddressGuard {
     if (member === undefined || !map.isPresent(member) || lost?.number !== map.selfNumber) return;
     // A node with an empty disk has no UUID, so its address must tell whether it is meant.
     const isMeant =
-      identity.bytes === undefined
-        ? lost.peerAddress === this.#address
-        : clusterUuid?.equals(identity.bytes) === true;
+      identity.bytes === undefined ? lost.peerAddress === this.#address : identity.has(clusterUuid);
     if (!isMeant || this.#isLost || this.#ending !== undefined || this.#isClosed) return;
     this.#isLost = true;
     this.#ending = this.#endAsLost(map.nameOf(member));

@@ -88,6 +88,11 @@ export class ClusterIdentity {
     return this.#bytes;
   }
 
+  /** Whether this node has a UUID, and it is this one. */
+  has(uuid: Buffer | undefined): boolean {
+    return uuid !== undefined && this.#bytes?.equals(uuid) === true;
+  }
+
   /** Whether both this node and the sender of a frame have a UUID, and the two differ. */
   conflictsWith(uuid: Buffer | undefined): boolean {
     return uuid !== undefined && this.#bytes !== undefined && !this.#bytes.equals(uuid);

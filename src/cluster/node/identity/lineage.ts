@@ -63,8 +63,8 @@ export class Lineage {
   /** Whether the sender of an introduction is known to have a descendant of this node's UUID. */
   isDescendant(uuid: Buffer, { parent }: Pick<Introduction, 'parent'>): boolean {
     const { identity, lastAddress, map } = this.#dependencies;
-    if (isSame(parent, identity.bytes)) return true;
-    if (isSame(uuid, lastAddress.parent) || this.hasDiverged(uuid)) return false;
+    if (identity.has(parent)) return true;
+    if (lastAddress.parent?.equals(uuid) || this.hasDiverged(uuid)) return false;
     const witnesses = this.#listWitnesses(uuid);
     if (lastAddress.parent === undefined) return witnesses.length > 0;
     return 2 * witnesses.filter(({ isMachine }) => isMachine).length >= listMachines(map).length;
@@ -89,8 +89,4 @@ export class Lineage {
 /** Returns the first process of each present machine. */
 export function listMachines(map: ClusterMap): MemberIndex[] {
   return map.present.filter((member) => isFirstProcess({ name: map.nameOf(member) }));
-}
-
-function isSame(one: Buffer | undefined, other: Buffer | undefined): boolean {
-  return one !== undefined && other !== undefined && one.equals(other);
 }

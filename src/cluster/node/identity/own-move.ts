@@ -134,7 +134,7 @@ export class OwnMove {
     const countEqual = ({ uuid }: HeardMember) => {
       return members.filter((other) => uuid !== undefined && other.uuid?.equals(uuid)).length;
     };
-    const rankOwn = ({ uuid }: HeardMember) => Number(this.#hasOwnUuid(uuid));
+    const rankOwn = ({ uuid }: HeardMember) => Number(this.#identity.has(uuid));
     const [mostFrequent] = members.toSorted((one, other) => {
       return countEqual(other) - countEqual(one) || rankOwn(other) - rankOwn(one);
     });
@@ -198,7 +198,7 @@ export class OwnMove {
       uuid,
       atMs: map.clock.monotonicMs(),
       isAhead: !this.#rollback.contains(seen),
-      isFellow: this.#movers.get(sender)?.address === address && !this.#hasOwnUuid(uuid),
+      isFellow: this.#movers.get(sender)?.address === address && !this.#identity.has(uuid),
     });
     const expected = this.#expected.get(sender) ?? address;
     if (expected === address) this.#misplaced.delete(sender);
@@ -263,7 +263,9 @@ export class OwnMove {
    */
   finish(): void {
     const map = this.#map;
-    const members = this.#listFresh(this.#members).filter(([, { uuid }]) => this.#hasOwnUuid(uuid));
+    const members = this.#listFresh(this.#members).filter(([, { uuid }]) =>
+      this.#identity.has(uuid),
+    );
     const heard = [...this.#listFresh(this.#movers), ...members];
     for (const [number, { address, seen }] of heard) {
       const member = map.memberNumbered(number);
@@ -296,10 +298,6 @@ export class OwnMove {
     // The member has followed the list, unless this is another copy beside its running original.
     const isStillRunning = this.#listFresh(this.#members).some(([number]) => number === sender);
     if (this.#expected.get(sender) === address && !isStillRunning) this.#misplaced.delete(sender);
-  }
-
-  #hasOwnUuid(uuid: Buffer | undefined): boolean {
-    return uuid !== undefined && this.#identity.bytes?.equals(uuid) === true;
   }
 
   #mayBePresent(number: number): boolean {

@@ -69,7 +69,7 @@ export class UnknownMembers {
       if (!revivesLostMember(map, message.reply.topology)) take(message.reply.topology);
     }
     if (nowMs < this.#contact.dueMs || map.epoch !== epoch) return true;
-    const isSameCluster = clusterUuid !== undefined && identity.bytes?.equals(clusterUuid) === true;
+    const isSameCluster = identity.has(clusterUuid);
     const isComplete = map.highestSeenEpoch <= epoch && map.areAllAlive();
     if (isComplete && !isSameCluster) {
       this.#contact.hasRequested = false;
