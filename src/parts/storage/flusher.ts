@@ -26,7 +26,6 @@ import type { FlushedState, TableStore } from './tables/table-store.ts';
 
 /** The subset of the commit log's interface that a flush needs. */
 export interface FlushedLog {
-  readonly durableSequence: number;
   readonly lastSequence: number;
   /**
    * Resolves when the log is durable up to `sequence`. Rejects with LOG_POISONED or CLOSED, or with

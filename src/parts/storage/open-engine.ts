@@ -204,7 +204,7 @@ async function replayLog(
   try {
     const log = await recoverLog(host, expected, {
       target: parts.memtables,
-      makeRoom: (durableSequence) => overflow.makeRoom(durableSequence),
+      makeRoom: () => overflow.makeRoom(),
     });
     await overflow.settle();
     return log;
@@ -300,30 +300,32 @@ export interface ReplayOverflowDependencies
 class ReplayOverflow {
   readonly #dependencies: ReplayOverflowDependencies;
   readonly #flusher: Flusher;
-  readonly #log: ReplayedLog;
   /** The latest flush, running or finished but not awaited yet; undefined if there is none. */
   #flush: Promise<unknown> | undefined;
 
   constructor(parts: ReplayOverflowDependencies) {
     this.#dependencies = parts;
-    this.#log = new ReplayedLog(parts.firstSegment);
-    const leastPace = () => Number.POSITIVE_INFINITY;
+    // What has been replayed is durable, and the log is never truncated.
+    const log: FlushedLog = {
+      lastSequence: 0,
+      whenDurable: async () => {},
+      firstSegmentAfter: () => parts.firstSegment,
+      dropBefore: async () => {},
+    };
     this.#flusher = new Flusher({
       ...parts,
-      log: this.#log,
-      leastPace,
+      log,
+      leastPace: () => Number.POSITIVE_INFINITY,
       horizonMs: () => 0,
       onFlushed: () => undefined,
     });
   }
 
   /**
-   * Flushes memtables if they are full. `durableSequence` is the last write replayed so far, and it
-   * must be durable. Await the promise, if there is one, before replaying more; it rejects with
-   * DISK_FULL or IO_ERROR.
+   * Flushes memtables if they are full. All writes replayed so far must be durable. Await the
+   * promise, if there is one, before replaying more; it rejects with DISK_FULL or IO_ERROR.
    */
-  makeRoom(durableSequence: number): Promise<void> | undefined {
-    this.#log.durableSequence = durableSequence;
+  makeRoom(): Promise<void> | undefined {
     return this.#dependencies.memtables.isFull ? this.#flushOldest() : undefined;
   }
 
@@ -351,31 +353,6 @@ class ReplayOverflow {
     // settle() reports a failure; until then it must not count as an unhandled rejection.
     this.#flush.catch(() => undefined);
   }
-}
-
-/**
- * Stands in for the commit log during replay. It is durable as far as it has been replayed, and is
- * never truncated.
- */
-class ReplayedLog implements FlushedLog {
-  durableSequence = 0;
-  readonly #firstSegment: number;
-
-  constructor(firstSegment: number) {
-    this.#firstSegment = firstSegment;
-  }
-
-  get lastSequence(): number {
-    return this.durableSequence;
-  }
-
-  async whenDurable(): Promise<void> {}
-
-  firstSegmentAfter(): number {
-    return this.#firstSegment;
-  }
-
-  async dropBefore(): Promise<void> {}
 }
 
 /**

@@ -87,11 +87,10 @@ export interface LogExpectation {
 export interface ReplayTarget {
   readonly target: ChangeTarget;
   /**
-   * Called between two batches. The next batch proves that all writes up to `durableSequence` are
-   * durable; no later write has been replayed yet. If the callback returns a promise, replay waits
-   * for it.
+   * Called between two batches. The next batch proves that all writes replayed so far are durable.
+   * If the callback returns a promise, replay waits for it.
    */
-  readonly makeRoom?: (durableSequence: number) => Promise<void> | undefined;
+  readonly makeRoom?: () => Promise<void> | undefined;
 }
 
 /**
@@ -240,7 +239,7 @@ class LogRecovery {
     for (;;) {
       const payload = reader.batchInMemory(offset) ?? (await reader.batchAt(offset));
       if (payload === undefined) return offset;
-      const waiting = this.#into.makeRoom?.(this.#lastSequence ?? 0);
+      const waiting = this.#into.makeRoom?.();
       if (waiting !== undefined) await waiting;
       this.#replayPayload(reader, offset, payload);
       offset = reader.endOfBatch(payload, offset);
