@@ -13,13 +13,13 @@
 // table's file. Instead it retries step 3 until it succeeds.
 
 import { hasCode, messageOf } from '../../base/errors.ts';
-import type { Host } from '../../base/host/host.ts';
+import type { Host, Job } from '../../base/host/host.ts';
 import { sumBytes } from '../../base/lists/sums.ts';
 import { BackgroundLoop } from './background-loop.ts';
 import type { FlushJob, FlushResult } from './flush-job.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import type { MemtableStack, SealedMemtable } from './memtable/memtable-stack.ts';
-import { type JobHost, type PacedJob, startPacedJob } from './paced-job.ts';
+import { type JobHost, startPacedJob } from './paced-job.ts';
 import { engineClosed } from './storage-errors.ts';
 import { restoreTableInfo, type TableInfo } from './table-entry.ts';
 import type { FlushedState, TableStore } from './tables/table-store.ts';
@@ -61,7 +61,7 @@ export class Flusher {
    * if all entries were dropped.
    */
   #written: readonly TableInfo[] | undefined;
-  #current: PacedJob | undefined;
+  #current: Job | undefined;
   readonly counts = { flushes: 0, flushBytesWritten: 0, expiredBytesStripped: 0 };
 
   constructor(parts: FlusherDependencies) {

@@ -11,12 +11,6 @@ export interface JobHost {
   readonly budget?: { pace(kind: JobKind, job: Job, leastPace?: () => number): void };
 }
 
-export interface PacedJob {
-  /** Resolves with the result of the job; rejects as Job.done does. */
-  readonly done: Promise<unknown>;
-  cancel(): void;
-}
-
 export interface PacedJobRequest {
   /** Name of the job. */
   readonly name: string;
@@ -29,7 +23,7 @@ export interface PacedJobRequest {
 export function startPacedJob(
   { budget, jobs }: JobHost,
   { kind, leastPace, name, order }: PacedJobRequest,
-): PacedJob {
+): Job {
   const job = jobs.start(name, order);
   budget?.pace(kind, job, leastPace);
   return job;

@@ -3,17 +3,24 @@ import { test } from 'node:test';
 import { SimWorld } from '../../../../sim/world/sim-host.ts';
 import { spanOf } from '../../../../test/support/storage/test-table.ts';
 import { hasCode } from '../../../base/errors.ts';
-import type { Disk, Host, JobPace } from '../../../base/host/host.ts';
+import type { Disk, Host, JobPace, Jobs } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
 import { openTable } from '../sstable/table-reader.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
-import { type EntryKind, REMOVAL, type TableInfo, tableName, VALUE } from '../table-entry.ts';
+import {
+  type EntryKind,
+  REMOVAL,
+  restoreTableInfo,
+  type TableInfo,
+  tableName,
+  VALUE,
+} from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
 import { toPointerEntry } from '../values/value-pointer.ts';
 import { ValueFileWriter } from '../values/value-writer.ts';
 import { type CompactionDone, type CompactionJob, runCompaction } from './compaction-job.ts';
-import { type Compaction, startCompaction } from './compactor.ts';
+
 import { keyAt } from './key-region.ts';
 
 const UNTHROTTLED: JobPace = { spend: () => Promise.resolve(), isCancelled: false };
@@ -167,12 +174,17 @@ test('a removal deletes older entries, and is itself dropped at the bottom level
     equal(entriesDropped, 1000 + 667 + 6 + 1 + 4);
   }));
 
+async function compactOnThread(jobs: Jobs, job: CompactionJob): Promise<TableInfo[]> {
+  const { tables } = (await jobs.start('compaction', job).done) as CompactionDone;
+  return tables.map(restoreTableInfo);
+}
+
 test('entries hidden by a drop are omitted, also on the job thread', () =>
   onDisk(async (host) => {
     const inputs = await fill(host.disk);
     const range = { keyspace: 0 as KeyspaceNumber, fromSlot: 0 as Slot, toSlot: 9 as Slot };
     const job = { ...jobOf(inputs), drops: [{ ...range, sequence: 3 }], droppedUpTo: 7 };
-    const { tables } = (await startCompaction(host, job).done) as CompactionDone;
+    const tables = await compactOnThread(host.jobs, job);
     const kept = [...NEWEST].filter((sequence, key) => key > 9 || sequence === '3');
     equal(await generations(host.disk, tables), kept.join(''));
     ok(tables.every(({ droppedUpTo }) => droppedUpTo === 7));
@@ -195,10 +207,9 @@ test('no table is written if no entry remains', () =>
 test('running through the Jobs interface gives the same result', () =>
   onDisk(async (host) => {
     const inputs = await fill(host.disk);
-    const compaction: Compaction = startCompaction(host, jobOf(inputs));
-    const result = (await compaction.done) as CompactionDone;
-    equal(await generations(host.disk, result.tables), NEWEST);
-    ok(Buffer.isBuffer(result.tables[0]?.firstKey));
+    const tables = await compactOnThread(host.jobs, jobOf(inputs));
+    equal(await generations(host.disk, tables), NEWEST);
+    ok(Buffer.isBuffer(tables[0]?.firstKey));
   }));
 
 test('a cancelled compaction leaves nothing behind', () =>

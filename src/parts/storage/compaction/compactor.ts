@@ -103,7 +103,7 @@ const VALUE_FILE_TABLES = 4;
 export class Compactor {
   readonly loop: BackgroundLoop;
   readonly #dependencies: CompactorDependencies;
-  #current: { readonly compaction: Compaction; readonly plan: CompactionPlan } | undefined;
+  #current: { readonly compaction: Job; readonly plan: CompactionPlan } | undefined;
   /** The running job that verifies an input of a failed compaction. */
   #check: Job | undefined;
   /** A compaction whose outputs are durable but not installed yet. */
@@ -312,12 +312,19 @@ export class Compactor {
     const { host, tables } = this.#dependencies;
     const job = this.#jobOf(plan, filesToEvacuate);
     const { flushedSequence } = tables.manifest;
-    const compaction = startCompaction(host, job, () => this.#leastPaceOf(plan));
+    const compaction = startPacedJob(host, {
+      name: 'compaction',
+      kind: 'compaction',
+      order: job,
+      leastPace: () => this.#leastPaceOf(plan),
+    });
     this.#current = { compaction, plan };
     try {
-      const result = await compaction.done;
+      const answer = (await compaction.done) as CompactionResult;
       this.loop.throwIfStopped();
-      return result.kind === 'done' ? { plan, job, result, flushedSequence } : undefined;
+      if (answer.kind === 'cancelled') return undefined;
+      const result = { ...answer, tables: answer.tables.map(restoreTableInfo) };
+      return { plan, job, result, flushedSequence };
     } catch (error) {
       if (hasCode(error, 'JOB_FAILED')) await this.#removeOutputs(job);
       if (!isInputError(error, plan) || !(await this.#markSuspects(plan))) throw error;
@@ -436,33 +443,4 @@ function isConversion({ kind, inputs }: CompactionPlan): boolean {
 
 function tablesReadBy({ inputs, masks = [] }: CompactionPlan): TableInfo[] {
   return [...inputs, ...masks];
-}
-
-export interface Compaction {
-  /**
-   * Resolves with the job's result. Rejects like runCompaction(), with JOB_FAILED if the job's
-   * thread died, or with CLOSED.
-   */
-  readonly done: Promise<CompactionResult>;
-  /**
-   * Cancels the job. `done` then resolves with `cancelled`, unless the job has already finished.
-   */
-  cancel(): void;
-}
-
-/** Starts the background job, at a pace that depends on the latency of requests (paced-job.ts). */
-export function startCompaction(
-  host: JobHost,
-  order: CompactionJob,
-  leastPace?: () => number,
-): Compaction {
-  const job = startPacedJob(host, { name: 'compaction', kind: 'compaction', order, leastPace });
-  return { done: job.done.then(resultOf), cancel: () => job.cancel() };
-}
-
-function resultOf(answer: unknown): CompactionResult {
-  const result = answer as CompactionResult;
-  return result.kind === 'done'
-    ? { ...result, tables: result.tables.map(restoreTableInfo) }
-    : result;
 }

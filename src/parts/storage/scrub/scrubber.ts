@@ -17,13 +17,13 @@
 // next write, so a node that is killed before that write refuses to start.
 
 import { messageOf } from '../../../base/errors.ts';
-import type { Host } from '../../../base/host/host.ts';
+import type { Host, Job } from '../../../base/host/host.ts';
 import { sumBytes } from '../../../base/lists/sums.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import type { ScrubStats } from '../engine.ts';
 import type { DamageFinding } from '../health/damage-findings.ts';
 import type { ClosedSegment } from '../log/commit-log.ts';
-import { type JobHost, type PacedJob, startPacedJob } from '../paced-job.ts';
+import { type JobHost, startPacedJob } from '../paced-job.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { ScrubPass } from './scrub-job.ts';
 import {
@@ -64,7 +64,7 @@ export class Scrubber {
   #pass: ScrubPass;
   #checkedAsOfMs: number;
   #savedAtMs = Number.NEGATIVE_INFINITY;
-  #current: PacedJob | undefined;
+  #current: Job | undefined;
   #filesChecked = 0;
   #bytesRead = 0;
   #passes = 0;

@@ -2,11 +2,11 @@
 // manifest lists its files before install(), so after a crash the next start removes them.
 
 import { assert } from '../../../base/assert.ts';
-import type { Disk, DiskFile } from '../../../base/host/host.ts';
+import type { Disk, DiskFile, Job } from '../../../base/host/host.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
 import type { EngineKey } from '../engine-key.ts';
 import { appendInSteps } from '../files/whole-file.ts';
-import { type JobHost, type PacedJob, type PacedJobRequest, startPacedJob } from '../paced-job.ts';
+import { type JobHost, type PacedJobRequest, startPacedJob } from '../paced-job.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { hashOfTableKey } from '../sstable/filter.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
@@ -45,7 +45,7 @@ export class ReceivedTable implements IncomingTable {
   readonly #discarding = Promise.withResolvers<void>();
   readonly #appended = new Map<TransferFile, DiskFile>();
   readonly #largeValues: LargeValueReader;
-  #job: PacedJob | undefined;
+  #job: Job | undefined;
   #table: Table | undefined;
   #keepsFiles = false;
   #isDiscarded = false;

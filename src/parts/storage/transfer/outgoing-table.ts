@@ -2,9 +2,9 @@
 // are removed. The inputs are pinned only while the job runs.
 
 import { asBuffer } from '../../../base/bytes.ts';
-import type { Disk } from '../../../base/host/host.ts';
+import type { Disk, Job } from '../../../base/host/host.ts';
 import { type ImmutableFile, OpenFiles } from '../files/open-files.ts';
-import { type JobHost, type PacedJob, startPacedJob } from '../paced-job.ts';
+import { type JobHost, startPacedJob } from '../paced-job.ts';
 import { engineClosed } from '../storage-errors.ts';
 import { engineKeyOf } from '../table-entry.ts';
 import type { OutgoingTable, TableFiles, TransferFile } from '../table-transfer.ts';
@@ -22,7 +22,7 @@ export class WrittenTable implements OutgoingTable {
   readonly written: Promise<TableFiles>;
   /** Resolves when the files have been removed. */
   readonly discarded: Promise<void>;
-  readonly #job: PacedJob;
+  readonly #job: Job;
   readonly #files: Readonly<Record<TransferFile, ImmutableFile>>;
   readonly #discarding = Promise.withResolvers<void>();
   #isDiscarded = false;
