@@ -275,7 +275,11 @@ async function fillWithPointers(disk: Disk): Promise<TableInfo> {
     spanOf({ key: keyOf(0), kind: VALUE, sequence: 1, value: Buffer.from('small') }),
   );
   for (const number of [3, 4]) {
-    const valueWriter = new ValueFileWriter(disk, { takeNumber: () => number });
+    const valueWriter = new ValueFileWriter(disk, {
+      numbersFrom: number,
+      numbersCount: 1,
+      fileBytesMax: Number.POSITIVE_INFINITY,
+    });
     const pointer = await valueWriter.put(Buffer.alloc(1000, `value ${number}, `));
     await valueWriter.finish();
     const entry = { key: keyOf(number), kind: VALUE, sequence: 1, value: Buffer.alloc(0) } as const;

@@ -25,7 +25,7 @@ import {
   tableName,
   VALUE,
 } from '../table-entry.ts';
-import { LargeValueReader } from '../transfer/transfer-job.ts';
+import { LargeValueReader } from '../values/large-value-reader.ts';
 import { toPointerEntry } from '../values/value-pointer.ts';
 import { EntryMerge } from './entry-merge.ts';
 import { TableSources } from './table-source.ts';

@@ -20,8 +20,9 @@ import type {
   TransferRange,
 } from '../table-transfer.ts';
 import type { TableStore } from '../tables/table-store.ts';
+import { LargeValueReader } from '../values/large-value-reader.ts';
 import { boundsOfTransfer } from './range-size.ts';
-import { type BuildJob, LargeValueReader, nameOfFile, type ReceiveJob } from './transfer-job.ts';
+import { type BuildJob, nameOfFile, type ReceiveJob } from './transfer-job.ts';
 
 /** `uncertain`: the engine was closed while a manifest on the disk may have listed the table. */
 export type InstallOutcome = 'installed' | 'declined' | 'uncertain';

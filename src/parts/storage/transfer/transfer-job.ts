@@ -12,7 +12,6 @@ import type { Disk, JobPace } from '../../../base/host/host.ts';
 import type { Drop } from '../drop-map.ts';
 import { EntrySpan } from '../entry-span.ts';
 import { type ExpiryFilter, ExpiryStripper } from '../expiry-filter.ts';
-import { JOB_OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { type MergeOutput, runMerge } from '../merge/paced-merge.ts';
 import { SingleTable } from '../merge/single-table.ts';
 import { TableSources } from '../merge/table-source.ts';
@@ -33,8 +32,9 @@ import {
   VALUE,
 } from '../table-entry.ts';
 import type { TableOrder, TransferFile } from '../table-transfer.ts';
-import { openValueFile, type ValueFile, valuesName } from '../values/value-file.ts';
-import { decodePointer, prefixOfValue } from '../values/value-pointer.ts';
+import { LargeValueReader } from '../values/large-value-reader.ts';
+import { valuesName } from '../values/value-file.ts';
+import { prefixOfValue } from '../values/value-pointer.ts';
 
 export interface BuildJob extends TableOrder {
   readonly format: WritableFormat;
@@ -187,30 +187,6 @@ function checkOrder(info: TableFile, { bounds, number, sequence }: ReceiveJob): 
 async function spend(pace: JobPace, bytes: number): Promise<void> {
   await pace.spend(bytes);
   if (pace.isCancelled) throw engineClosed();
-}
-
-export class LargeValueReader {
-  readonly #files: OpenFiles;
-  readonly #opened = new Map<number, ValueFile>();
-
-  constructor(disk: Disk) {
-    this.#files = new OpenFiles(disk, JOB_OPEN_FILES_MAX);
-  }
-
-  async open(number: number): Promise<ValueFile> {
-    const file = this.#opened.get(number) ?? (await openValueFile(this.#files, number));
-    this.#opened.set(number, file);
-    return file;
-  }
-
-  async read(encodedPointer: Buffer): Promise<Buffer> {
-    const pointer = decodePointer(encodedPointer);
-    return await (await this.open(pointer.file)).read(pointer);
-  }
-
-  async close(): Promise<void> {
-    for (const file of this.#opened.values()) await file.close();
-  }
 }
 
 /** Opens the files for the receiver, under the names that `ownNumber` determines. */

@@ -4,14 +4,13 @@
 // CORRUPTION, but all other values in the file are preserved. A pointer of an earlier table format
 // gets the prefix of its value.
 
-import { assert } from '../../../base/assert.ts';
 import type { Disk } from '../../../base/host/host.ts';
 import { EntrySpan } from '../entry-span.ts';
 import { ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
-import { JOB_OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { isCorruption } from '../storage-errors.ts';
 import { POINTER, type TableEntry, VALUE } from '../table-entry.ts';
-import { openValueFile, type ValueFile } from './value-file.ts';
+import { LargeValueReader } from './large-value-reader.ts';
+import type { ValueFile } from './value-file.ts';
 import {
   decodePointer,
   metadataOfPointer,
@@ -20,7 +19,7 @@ import {
   type ValueMetadata,
   type ValuePointer,
 } from './value-pointer.ts';
-import { ValueFileWriter } from './value-writer.ts';
+import { type ValueFileOptions, ValueFileWriter } from './value-writer.ts';
 
 /**
  * A job reads values for their prefixes only until it has examined this much, and leaves the rest
@@ -29,17 +28,9 @@ import { ValueFileWriter } from './value-writer.ts';
 export const EXAMINED_BYTES_MAX = 64 * 1024 * 1024;
 
 /** A request to move values, as plain data that can be sent to another thread. */
-export interface ValueMoves {
+export interface ValueMoves extends ValueFileOptions {
   /** Numbers of the value files to evacuate. */
   readonly from: readonly number[];
-  /**
-   * First of the `numbersCount` file numbers reserved for new files, which are numbered in
-   * ascending order.
-   */
-  readonly numbersFrom: number;
-  readonly numbersCount: number;
-  /** A new value file is begun when the current one has reached this size. */
-  readonly fileBytesMax: number;
   /** The stub of an expired value is stored inline in the table if it is shorter than this. */
   readonly largeValueBytes: number;
 }
@@ -57,37 +48,22 @@ export interface MovedValues {
 }
 
 export class ValueMover {
-  readonly #files: OpenFiles;
   readonly #from: ReadonlySet<number>;
   readonly #writer: ValueFileWriter;
   readonly #stripper: ExpiryStripper;
   readonly #largeValueBytes: number;
-  readonly #sources = new Map<number, ValueFile>();
+  readonly #sources: LargeValueReader;
   readonly #unreadable = new Set<number>();
   readonly #pointer = new PointerFields();
   #bytesMoved = 0;
   #bytesExamined = 0;
 
-  constructor(
-    disk: Disk,
-    { from, numbersFrom, numbersCount, fileBytesMax, largeValueBytes }: ValueMoves,
-    stripper = new ExpiryStripper(NO_EXPIRY, 0),
-  ) {
+  constructor(disk: Disk, moves: ValueMoves, stripper = new ExpiryStripper(NO_EXPIRY, 0)) {
     this.#stripper = stripper;
-    this.#largeValueBytes = largeValueBytes;
-    this.#files = new OpenFiles(disk, JOB_OPEN_FILES_MAX);
-    this.#from = new Set(from);
-    let number = numbersFrom;
-    const takeNumber = () => {
-      assert(
-        number < numbersFrom + numbersCount,
-        'enough file numbers are reserved for the moved values',
-      );
-      return number++;
-    };
-    // The size of stripped values is not known in advance, so the last file has no size limit.
-    const isFull = (bytes: number) => bytes >= fileBytesMax && number < numbersFrom + numbersCount;
-    this.#writer = new ValueFileWriter(disk, { takeNumber, isFull });
+    this.#largeValueBytes = moves.largeValueBytes;
+    this.#sources = new LargeValueReader(disk);
+    this.#from = new Set(moves.from);
+    this.#writer = new ValueFileWriter(disk, moves);
   }
 
   /** Total length of the values that were read so far, to move or to strip them. */
@@ -158,7 +134,7 @@ export class ValueMover {
    * IO_ERROR.
    */
   async finish(): Promise<MovedValues> {
-    await this.#close();
+    await this.#sources.close();
     await this.#writer.finish();
     const { numbers, bytesWritten } = this.#writer;
     const unreadable = [...this.#unreadable];
@@ -167,13 +143,8 @@ export class ValueMover {
 
   /** Removes the new files on a best-effort basis. */
   async remove(): Promise<void> {
-    await this.#close();
+    await this.#sources.close();
     await this.#writer.remove();
-  }
-
-  async #close(): Promise<void> {
-    for (const file of this.#sources.values()) await file.close();
-    this.#sources.clear();
   }
 
   /**
@@ -186,19 +157,12 @@ export class ValueMover {
     isRepeated = false,
   ): Promise<Buffer | undefined> {
     try {
-      const file = this.#sources.get(pointer.file) ?? (await this.#openFile(pointer.file));
-      return await read(file);
+      return await read(await this.#sources.open(pointer.file));
     } catch (error) {
       if (!isCorruption(error)) throw error;
       if (!isRepeated) return this.#read(pointer, read, true);
       this.#unreadable.add(pointer.file);
       return undefined;
     }
-  }
-
-  async #openFile(number: number): Promise<ValueFile> {
-    const file = await openValueFile(this.#files, number);
-    this.#sources.set(number, file);
-    return file;
   }
 }

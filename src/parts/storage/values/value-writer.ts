@@ -1,7 +1,6 @@
-// Writes the large values of a flush or a compaction into value files. A file is created for the
-// first value, and another one whenever the current one is full. Like the tables that point to
-// them, the files are valid only after finish() has resolved and the caller has synced the
-// directory.
+// Writes the large values that a compaction moves into value files. A file is created for the first
+// value, and another one whenever the current one is full. Like the tables that point to them, the
+// files are valid only after finish() has resolved and the caller has synced the directory.
 
 import { assert } from '../../../base/assert.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
@@ -12,13 +11,14 @@ import { encodeFooter, valuesName } from './value-file.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 
 export interface ValueFileOptions {
-  /** Returns a file number that was never used in the directory. */
-  readonly takeNumber: () => number;
   /**
-   * Returns whether a file of this size is full, so that a new file is started. By default all
-   * values go into one file.
+   * First of the `numbersCount` file numbers reserved for new files, which are numbered in
+   * ascending order.
    */
-  readonly isFull?: (bytes: number) => boolean;
+  readonly numbersFrom: number;
+  readonly numbersCount: number;
+  /** A new value file is begun when the current one has reached this size. */
+  readonly fileBytesMax: number;
 }
 
 interface OpenFile {
@@ -87,8 +87,11 @@ export class ValueFileWriter {
   }
 
   async #put(add: (writer: ValueWriter) => ValuePointer): Promise<ValuePointer> {
-    const { isFull } = this.#options;
-    if (this.#open !== undefined && isFull?.(this.#open.writer.bytes)) await this.finish();
+    const { fileBytesMax, numbersCount } = this.#options;
+    // The size of stripped values is not known in advance, so the last file has no size limit.
+    const isLast = this.#numbers.length === numbersCount;
+    const isFull = this.#open !== undefined && this.#open.writer.bytes >= fileBytesMax;
+    if (isFull && !isLast) await this.finish();
     const { writer } = this.#open ?? (await this.#beginFile());
     const pointer = add(writer);
     await writer.maybeWrite();
@@ -96,7 +99,9 @@ export class ValueFileWriter {
   }
 
   async #beginFile(): Promise<OpenFile> {
-    const number = this.#options.takeNumber();
+    const { numbersCount, numbersFrom } = this.#options;
+    assert(this.#numbers.length < numbersCount, 'enough file numbers are reserved for the values');
+    const number = numbersFrom + this.#numbers.length;
     this.#numbers.push(number);
     const file = await this.#disk.create(valuesName(number));
     this.#open = { file, writer: new ValueWriter(file, number) };
