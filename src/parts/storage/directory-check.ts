@@ -111,13 +111,8 @@ class DirectoryCheck {
       this.#findings.push({ file: MANIFEST_NAME, verdict: 'sound', what });
     } else if (file !== undefined && !isReported) {
       const what = `missing, though ${file} exists`;
-      const finding = {
-        file: MANIFEST_NAME,
-        verdict: 'damaged',
-        what,
-        onStart: ON_START_REFUSES,
-      } as const;
-      this.#findings.push(finding);
+      const finding = { file: MANIFEST_NAME, what, onStart: ON_START_REFUSES };
+      this.#findings.push({ ...finding, verdict: 'damaged' });
     }
     return manifest;
   }
@@ -205,13 +200,9 @@ class DirectoryCheck {
  * Verifies a value file and returns the size of its records. Rejects with CORRUPTION or IO_ERROR.
  */
 async function verifyValueFile(disk: Disk, number: number): Promise<number> {
-  const file = await openValueFile(disk, number);
-  try {
-    await file.verify();
-    return file.recordsBytes;
-  } finally {
-    await file.close();
-  }
+  await using file = await openValueFile(disk, number);
+  await file.verify();
+  return file.recordsBytes;
 }
 
 /**
@@ -219,11 +210,7 @@ async function verifyValueFile(disk: Disk, number: number): Promise<number> {
  * Rejects with CORRUPTION or IO_ERROR.
  */
 async function verifyTable(disk: Disk, info: TableInfo): Promise<boolean> {
-  const table = await openTable(disk, info.number, new BlockCache(0));
-  try {
-    await table.verify();
-    return table.info.entries === info.entries && table.info.bytes === info.bytes;
-  } finally {
-    await table.close();
-  }
+  await using table = await openTable(disk, info.number, new BlockCache(0));
+  await table.verify();
+  return table.info.entries === info.entries && table.info.bytes === info.bytes;
 }

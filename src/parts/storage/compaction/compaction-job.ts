@@ -66,7 +66,7 @@ export async function runCompaction(
   pace: JobPace,
   filter: ExpiryFilter = NO_EXPIRY,
 ): Promise<CompactionResult> {
-  const tables = new TableSources(disk);
+  await using tables = new TableSources(disk);
   const stripper = new ExpiryStripper(filter, job.horizonMs);
   const outputs = new OutputTables(disk, job, stripper);
   try {
@@ -87,8 +87,6 @@ export async function runCompaction(
   } catch (error) {
     await outputs.remove();
     throw error;
-  } finally {
-    await tables.close();
   }
 }
 
@@ -114,12 +112,8 @@ async function verify(
   }
   for (const number of moved.files) {
     if (pace.isCancelled) return;
-    const file = await openValueFile(disk, number);
-    try {
-      if (readsFully(number)) await file.verify((bytes) => pace.spend(bytes));
-    } finally {
-      await file.close();
-    }
+    await using file = await openValueFile(disk, number);
+    if (readsFully(number)) await file.verify((bytes) => pace.spend(bytes));
   }
 }
 
@@ -129,16 +123,12 @@ async function verifyTable(
   readsFully: boolean,
   pace: JobPace,
 ): Promise<void> {
-  const table = await openTable(disk, info.number, new BlockCache(0));
-  try {
-    if (readsFully) await table.verify((bytes) => pace.spend(bytes));
-    const { entries, firstKey, lastKey } = table.info;
-    const isSame = firstKey.equals(info.firstKey) && lastKey.equals(info.lastKey);
-    if (isSame && entries === info.entries) return;
-    throw corruption(tableName(info.number), 'the table does not read back as it was just written');
-  } finally {
-    await table.close();
-  }
+  await using table = await openTable(disk, info.number, new BlockCache(0));
+  if (readsFully) await table.verify((bytes) => pace.spend(bytes));
+  const { entries, firstKey, lastKey } = table.info;
+  const isSame = firstKey.equals(info.firstKey) && lastKey.equals(info.lastKey);
+  if (isSame && entries === info.entries) return;
+  throw corruption(tableName(info.number), 'the table does not read back as it was just written');
 }
 
 /**

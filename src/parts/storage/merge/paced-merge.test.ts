@@ -4,6 +4,7 @@ import { SimRandom } from '../../../../sim/world/sim-random.ts';
 import { encodeEarlierTable } from '../../../../test/support/storage/earlier-table.ts';
 import { drain, drainSource, START } from '../../../../test/support/storage/test-table.ts';
 import { TestValues } from '../../../../test/support/storage/test-values.ts';
+import { trackOpenFiles } from '../../../../test/support/storage/track-open-files.ts';
 import { hasCode } from '../../../base/errors.ts';
 import type { JobPace } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -16,6 +17,7 @@ import { keyAt } from '../compaction/key-region.ts';
 import { type ExpiryFilter, NEVER, NO_EXPIRY } from '../expiry-filter.ts';
 import { JOB_BUFFER_BYTES } from '../files/job-buffers.ts';
 import { BYTES_PER_PACE_CHECK } from '../paced-job.ts';
+import { TABLE_FORMAT } from '../sstable/sstable-format.ts';
 import { decodeSample } from '../sstable/table-sample.ts';
 import {
   POINTER,
@@ -25,6 +27,7 @@ import {
   tableName,
   VALUE,
 } from '../table-entry.ts';
+import { writeOutgoingTable } from '../transfer/transfer-job.ts';
 import { LargeValueReader } from '../values/large-value-reader.ts';
 import { toPointerEntry } from '../values/value-pointer.ts';
 import { EntryMerge } from './entry-merge.ts';
@@ -220,7 +223,9 @@ test('a merge within bounds agrees with a model', async () => {
       ];
       const tables = new TableSources(model.disk);
       const merge = new EntryMerge(tables.open(model.tables, { from, to }));
-      const merged = await model.run(() => drainSource(merge).finally(() => tables.close()));
+      const merged = await model.run(() =>
+        drainSource(merge).finally(() => tables[Symbol.asyncDispose]()),
+      );
       const expected = model.newest.filter(
         ({ key }) => key.compare(from) >= 0 && key.compare(to) < 0,
       );
@@ -289,4 +294,37 @@ test('a read error fails a merge, which leaves no files and can be repeated', as
   }
   const done = await tests.run(() => runCompaction(tests.disk, job, UNTHROTTLED, NO_EXPIRY));
   equal((done as CompactionDone).tables[0]?.entries, 4 * RUN_ENTRIES);
+});
+
+test('a transfer closes its inputs even if its output cannot be closed', async (t) => {
+  const tests = new TestValues();
+  const { disk } = tests;
+  const inputs = await writeFourRuns(tests);
+  const openNames = trackOpenFiles(t, disk);
+  const create = disk.create.bind(disk);
+  t.mock.method(disk, 'create', async (name: string) => {
+    const file = await create(name);
+    t.mock.method(file, 'close', () => Promise.reject(new Error('a fault')));
+    return file;
+  });
+  const job = {
+    number: 101,
+    ownNumber: 101,
+    sequence: 9,
+    bytesMax: 1,
+    format: TABLE_FORMAT,
+    inputs,
+    bounds: { from: keyAt(0), to: keyAt(RUN_ENTRIES) },
+    drops: [],
+    expectedEntries: 1,
+    largeValueBytes: 2 * VALUE_BYTES,
+    horizonMs: 0,
+    rules: undefined,
+  } as const;
+  const rules = { filter: NO_EXPIRY, select: () => true };
+  await rejects(
+    tests.run(() => writeOutgoingTable(disk, job, UNTHROTTLED, rules)),
+    /a fault/,
+  );
+  deepEqual([...openNames], []);
 });

@@ -42,7 +42,7 @@ export class TableSources {
   }
 
   /** No source may be used afterwards. */
-  async close(): Promise<void> {
+  async [Symbol.asyncDispose](): Promise<void> {
     for (const source of this.#sources.splice(0)) await source.close();
   }
 }

@@ -61,15 +61,11 @@ export async function scrub(
 async function verify(disk: Disk, request: ScrubRequest, onRead: OnRead): Promise<void> {
   const { kind, number } = request;
   if (kind === 'log') return verifySegment(disk, { number, bytes: request.bytes }, onRead);
-  const file =
+  await using file =
     kind === 'table'
       ? await openTable(disk, number, new BlockCache(0))
       : await openValueFile(disk, number);
-  try {
-    await file.verify(onRead);
-  } finally {
-    await file.close();
-  }
+  await file.verify(onRead);
 }
 
 /**

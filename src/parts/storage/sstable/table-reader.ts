@@ -320,6 +320,10 @@ export class Table {
     this.#pieces?.cache.drop();
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   get #ownFile(): ImmutableFile {
     this.#file ??= this.#resources.files.file(tableName(this.number));
     return this.#file;

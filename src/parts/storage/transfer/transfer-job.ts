@@ -92,8 +92,8 @@ export async function writeOutgoingTable(
   { filter, select }: { readonly filter: ExpiryFilter; readonly select: ValueSelector },
 ): Promise<SendResult> {
   const bounds = { from: asBuffer(job.bounds.from), to: asBuffer(job.bounds.to) };
-  const tables = new TableSources(disk);
-  const largeValues = new LargeValueReader(disk);
+  await using tables = new TableSources(disk);
+  await using largeValues = new LargeValueReader(disk);
   const files = openFiles(disk, job, new ExpiryStripper(filter, job.horizonMs));
   const output = new SelectedValues(job, select, { largeValues, files });
   try {
@@ -103,7 +103,7 @@ export async function writeOutgoingTable(
     const { table, valueFileBytes } = await files.finish();
     return { table: table?.bytes ?? 0, values: valueFileBytes, end: output.end };
   } finally {
-    for (const each of [files, largeValues, tables]) await each.close();
+    await files.close();
   }
 }
 
@@ -117,28 +117,23 @@ export async function verifyIncomingTable(
   pace: JobPace,
   visit: ValueVisitor,
 ): Promise<TableFile> {
-  const table = await openTable(disk, job.number, new BlockCache(0));
-  const largeValues = new LargeValueReader(disk);
+  await using table = await openTable(disk, job.number, new BlockCache(0));
+  await using largeValues = new LargeValueReader(disk);
   const onRead = (bytes: number) => spend(pace, bytes);
-  try {
-    checkOrder(table.info, job);
-    const withoutPrefix: TableEntry[] = [];
-    await table.verify(onRead, ({ key, kind, sequence, value }) => {
-      const visited = kind === POINTER ? prefixOfValue(value) : value;
-      if (visited !== undefined) visit(key, visited, kind === POINTER);
-      else withoutPrefix.push({ key: Buffer.from(key), kind, sequence, value: Buffer.from(value) });
-    });
-    for (const { file } of table.info.values) await (await largeValues.open(file)).verify(onRead);
-    for (const { key, value } of withoutPrefix) {
-      const whole = await largeValues.read(value);
-      visit(key, whole, false);
-      await onRead(whole.length);
-    }
-    return table.info;
-  } finally {
-    await largeValues.close();
-    await table.close();
+  checkOrder(table.info, job);
+  const withoutPrefix: TableEntry[] = [];
+  await table.verify(onRead, ({ key, kind, sequence, value }) => {
+    const visited = kind === POINTER ? prefixOfValue(value) : value;
+    if (visited !== undefined) visit(key, visited, kind === POINTER);
+    else withoutPrefix.push({ key: Buffer.from(key), kind, sequence, value: Buffer.from(value) });
+  });
+  for (const { file } of table.info.values) await (await largeValues.open(file)).verify(onRead);
+  for (const { key, value } of withoutPrefix) {
+    const whole = await largeValues.read(value);
+    visit(key, whole, false);
+    await onRead(whole.length);
   }
+  return table.info;
 }
 
 /**

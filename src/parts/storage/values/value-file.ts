@@ -111,6 +111,10 @@ export class ValueFile {
     await this.#file.close();
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   #readNow(pointer: ValuePointer): Buffer | undefined {
     const { offset, pieceBytes } = pointer;
     if (pieceBytes > SYNC_READ_BYTES_MAX) return undefined;

@@ -1,0 +1,18 @@
+// Finds leaked files. Node.js ends a process whose garbage collector finds an open FileHandle.
+
+import type { TestContext } from 'node:test';
+import type { Disk } from '../../../src/base/host/host.ts';
+
+/** Returns the names of the files that `disk.open()` opens from now on, until they are closed. */
+export function trackOpenFiles(t: TestContext, disk: Disk): ReadonlySet<string> {
+  const names = new Set<string>();
+  const open = disk.open.bind(disk);
+  t.mock.method(disk, 'open', async (name: string) => {
+    const file = await open(name);
+    const close = file.close.bind(file);
+    names.add(name);
+    t.mock.method(file, 'close', () => close().finally(() => names.delete(name)));
+    return file;
+  });
+  return names;
+}
