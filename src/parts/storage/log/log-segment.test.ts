@@ -1,10 +1,12 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { put, scanAll, TestServer } from '../../../../test/support/storage/test-engine.ts';
+import { trackOpenFiles } from '../../../../test/support/storage/track-open-files.ts';
 import type { Engine } from '../engine.ts';
 import type { EngineOptions } from '../open-engine.ts';
-import { segmentName } from './log-format.ts';
-import { UNFINISHED_NAME } from './log-segment.ts';
+import { diskFull } from '../storage-errors.ts';
+import { SEGMENT_HEADER_BYTES, segmentName } from './log-format.ts';
+import { LogSegment, UNFINISHED_NAME } from './log-segment.ts';
 
 /** The next segment is preallocated once the current segment reaches a quarter of this size. */
 const OPTIONS: EngineOptions = { segmentBytesMax: 4_000 };
@@ -108,4 +110,16 @@ test('no segment is preallocated when disk space is low', async () => {
   await write(server, engine, 15);
   await server.world.runFor(1_000);
   deepEqual(segments(server), [segmentName(1)]);
+});
+
+test('no file stays open if the disk is too full to create the copy of a segment', async (t) => {
+  const server = new TestServer();
+  await server.restart();
+  server.machine.crash();
+  const { disk } = server.machine.boot();
+  const openNames = trackOpenFiles(t, disk);
+  t.mock.method(disk, 'create', () => Promise.reject(diskFull()));
+  const segment = await server.settle(LogSegment.secure(disk, 1, SEGMENT_HEADER_BYTES));
+  await server.settle(segment.close());
+  deepEqual(openNames, []);
 });

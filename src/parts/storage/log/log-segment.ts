@@ -144,7 +144,10 @@ export class LogSegment {
 async function copyFile(disk: Disk, name: string, size: number): Promise<void> {
   await removeUnfinishedSegment(disk);
   const from = await disk.open(name);
-  const to = await disk.create(UNFINISHED_NAME);
+  const to = await disk.create(UNFINISHED_NAME).catch(async (error) => {
+    await from.close();
+    throw error;
+  });
   try {
     for (let at = 0; at < size; at += COPY_BYTES) {
       await to.append(await from.read(at, Math.min(COPY_BYTES, size - at)));

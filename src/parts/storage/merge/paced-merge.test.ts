@@ -326,5 +326,5 @@ test('a transfer closes its inputs even if its output cannot be closed', async (
     tests.run(() => writeOutgoingTable(disk, job, UNTHROTTLED, rules)),
     /a fault/,
   );
-  deepEqual([...openNames], []);
+  deepEqual(openNames, []);
 });
