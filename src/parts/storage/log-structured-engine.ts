@@ -512,7 +512,7 @@ export class LogStructuredEngine implements Engine {
     const tables = this.#tables;
     const flusher = this.#flusher;
     const compactor = this.#compactor;
-    const { filters, set } = tables;
+    const { filterCounts, set } = tables;
     const tableEntries = set.all.reduce((sum, { info }) => sum + info.entries, 0);
     return {
       entries: memtables.entries + tableEntries,
@@ -543,8 +543,8 @@ export class LogStructuredEngine implements Engine {
       blockCacheBytes: cache.bytes,
       blockCacheHits: cache.hits,
       blockCacheMisses: cache.misses,
-      filterChecks: filters.checks,
-      filterFalsePositives: filters.falsePositives,
+      filterChecks: filterCounts.filterChecks,
+      filterFalsePositives: filterCounts.filterFalsePositives,
       scrub: this.#scrubber.stats,
       damaged: tables.damaged,
       liveDrops: tables.drops.upTo(Number.POSITIVE_INFINITY).drops().length,

@@ -44,12 +44,16 @@ import {
 
 export type { TableCursor };
 
-export interface TableStats {
-  readonly filterChecks: number;
+export class FilterCounts {
+  filterChecks = 0;
   /** Number of lookups for which the filter ruled out the key. */
-  readonly filterNegatives: number;
+  filterNegatives = 0;
   /** Number of lookups that searched a block although the key is absent. */
-  readonly filterFalsePositives: number;
+  filterFalsePositives = 0;
+}
+
+/** The counts of the filters include all tables with the same resources. */
+export interface TableStats extends FilterCounts {
   /** Number of disk reads for the blocks of lookups and cursors, and for verify(). */
   readonly reads: number;
   readonly bytesRead: number;
@@ -59,6 +63,7 @@ export interface TableStats {
 export interface TableResources {
   readonly files: OpenFiles;
   readonly cache: BlockCache;
+  readonly counts: FilterCounts;
   /** Called once for a table whose file turns out to be missing, or to have a damaged end. */
   readonly onDamage?: (table: Table, damage: Error) => void;
 }
@@ -72,7 +77,7 @@ export async function openTable(disk: Disk, number: number, cache: BlockCache): 
   const file = files.file(tableName(number));
   try {
     const { info, outline } = await file.use((each) => readTableEnd(each, number));
-    return new Table(info, { files, cache }, { file, outline });
+    return new Table(info, { files, cache, counts: new FilterCounts() }, { file, outline });
   } catch (error) {
     await file.close();
     throw error;
@@ -116,9 +121,6 @@ export class Table {
   #file: ImmutableFile | undefined;
   #pieces: TablePieces | undefined;
   #opening: Promise<TablePieces> | undefined;
-  #filterChecks = 0;
-  #filterNegatives = 0;
-  #filterFalsePositives = 0;
   /** The moving average of the share of lookups whose key the table lacks. */
   #absentShare = 0;
   /** Number of indexes, or 0 before the directory has been read. */
@@ -287,9 +289,7 @@ export class Table {
 
   stats(): TableStats {
     return {
-      filterChecks: this.#filterChecks,
-      filterNegatives: this.#filterNegatives,
-      filterFalsePositives: this.#filterFalsePositives,
+      ...this.#resources.counts,
       reads: this.#pieces?.blockReads ?? 0,
       bytesRead: this.#pieces?.blockBytesRead ?? 0,
     };
@@ -361,9 +361,9 @@ export class Table {
 
   /** Passes `piece` to the search, and counts the result of a filter. */
   #advance({ outline }: TablePieces, search: KeySearch): boolean {
-    if (search.isAtFilter) this.#filterChecks += 1;
+    if (search.isAtFilter) this.#resources.counts.filterChecks += 1;
     if (search.advance(outline, piece)) return true;
-    this.#filterNegatives += 1;
+    this.#resources.counts.filterNegatives += 1;
     this.#countOutcome(search, false);
     return false;
   }
@@ -377,7 +377,7 @@ export class Table {
 
   #countOutcome({ hasPassedFilter }: KeySearch, isFound: boolean): void {
     this.#absentShare += ((isFound ? 0 : 1) - this.#absentShare) * LOOKUP_WEIGHT;
-    if (hasPassedFilter && !isFound) this.#filterFalsePositives += 1;
+    if (hasPassedFilter && !isFound) this.#resources.counts.filterFalsePositives += 1;
   }
 
   /** `arrived` is the piece that the search needs, if the caller has it. */

@@ -24,7 +24,7 @@ import {
   TABLE_FORMAT,
   type WritableFormat,
 } from '../sstable/sstable-format.ts';
-import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
+import { damageOf, FilterCounts, Table, type TableResources } from '../sstable/table-reader.ts';
 import { corruption, ignoreCorruption, openOrCorruption } from '../storage-errors.ts';
 import {
   engineKeyOf,
@@ -110,8 +110,7 @@ export class TableStore {
   /** Tables that are being closed, and removed if they are obsolete. */
   readonly #disposals = new Set<Promise<void>>();
   #isClosed = false;
-  /** Accumulated filter statistics of closed tables. */
-  readonly #closedFilterStats = { checks: 0, falsePositives: 0 };
+  readonly filterCounts = new FilterCounts();
 
   /** `nextTable` must be greater than the number of every table and value file. */
   constructor(
@@ -125,7 +124,7 @@ export class TableStore {
     this.#needsEarlierFormat = needsEarlierFormat;
     const files = new OpenFiles(host.disk, openFilesMax);
     const onDamage = ({ number }: Table, damage: Error) => this.#reportDamage(number, damage);
-    this.#resources = { files, cache, onDamage };
+    this.#resources = { files, cache, counts: this.filterCounts, onDamage };
     this.drops = new LiveDrops(manifest.drops, manifest.flushedSequence);
     this.#manifest = manifest;
     this.#nextTable = nextTable;
@@ -268,17 +267,6 @@ export class TableStore {
   get writtenFormat(): WritableFormat {
     const isEarlier = !this.hasNewestFormat && this.#needsEarlierFormat?.();
     return isEarlier ? FORMAT_WITHOUT_PREFIX_INDEX : TABLE_FORMAT;
-  }
-
-  get filters(): { readonly checks: number; readonly falsePositives: number } {
-    let { checks, falsePositives } = this.#closedFilterStats;
-    for (const { content } of this.#open) {
-      if (content instanceof Error) continue;
-      const stats = content.stats();
-      checks += stats.filterChecks;
-      falsePositives += stats.filterFalsePositives;
-    }
-    return { checks, falsePositives };
   }
 
   /** Whether any table or value file is known to be corrupt. */
@@ -512,12 +500,7 @@ export class TableStore {
   }
 
   async #release({ content, info, isObsolete }: LiveTable): Promise<void> {
-    if (!(content instanceof Error)) {
-      const { filterChecks, filterFalsePositives } = content.stats();
-      this.#closedFilterStats.checks += filterChecks;
-      this.#closedFilterStats.falsePositives += filterFalsePositives;
-      await content.close();
-    }
+    if (!(content instanceof Error)) await content.close();
     const name = tableName(info.number);
     const isThere =
       damageOf(content) === undefined || (await this.#host.disk.list()).includes(name);
