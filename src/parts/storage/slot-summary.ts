@@ -132,8 +132,7 @@ export class SlotCounts {
   }
 
   clear(range: SlotRange): void {
-    const counts = this.#table.words(range.keyspace)?.subarray(range.fromSlot, range.toSlot + 1);
-    this.#total -= counts?.reduce((sum, count) => sum + count, 0) ?? 0;
+    this.#total -= this.sumOf(range);
     this.#table.clear(range);
   }
 

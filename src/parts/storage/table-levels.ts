@@ -3,7 +3,7 @@
 
 import { bisect, countBelow } from '../../base/lists/bisect.ts';
 import type { Span } from './compaction/key-region.ts';
-import { slotIndexOf, type TableInfo, type TableKey } from './table-entry.ts';
+import { compareTableKeys, slotIndexOf, type TableInfo, type TableKey } from './table-entry.ts';
 
 export class TableLevels {
   /** The tables of level 0, which may overlap. */
@@ -60,7 +60,10 @@ export class TableLevels {
   newerOverlapping(table: TableInfo): TableInfo[] {
     const newer = this.flushed.filter(({ sequenceMax, firstKey, lastKey }) => {
       if (table.level === 0 && sequenceMax <= table.sequenceMax) return false;
-      return sortsAtOrBefore(firstKey, table.lastKey) && sortsAtOrBefore(table.firstKey, lastKey);
+      return (
+        compareTableKeys(firstKey, table.lastKey) <= 0 &&
+        compareTableKeys(table.firstKey, lastKey) <= 0
+      );
     });
     for (const level of this.levels) {
       if (level.level >= table.level) break;
@@ -126,7 +129,7 @@ export class Level {
   collectOverlapping({ firstKey, lastKey }: TableInfo, found: TableInfo[]): void {
     for (let at = this.#countEndingBefore(firstKey); at < this.#tables.length; at++) {
       const table = this.#tables[at] as TableInfo;
-      if (!sortsAtOrBefore(table.firstKey, lastKey)) return;
+      if (compareTableKeys(table.firstKey, lastKey) > 0) return;
       found.push(table);
     }
   }
@@ -137,7 +140,8 @@ export class Level {
     const first = countBelow(this.#lastSlots, slotIndex);
     if (this.#lastSlots[first] !== slotIndex) return first;
     const count = countBelow(this.#lastSlots, slotIndex + 1) - first;
-    return first + bisect(count, (at) => !sortsAtOrBefore(key, this.#tables[first + at]!.lastKey));
+    const endsBefore = (at: number) => compareTableKeys(this.#tables[first + at]!.lastKey, key) < 0;
+    return first + bisect(count, endsBefore);
   }
 
   #push(table: TableInfo, firstSlot: number, lastSlot: number): void {
@@ -145,16 +149,4 @@ export class Level {
     this.#firstSlots.push(firstSlot);
     this.#lastSlots.push(lastSlot);
   }
-}
-
-/**
- * Returns whether `one` sorts at or before `other`. Keys usually differ in their slot bytes, so
- * this loop is much faster than a call to Buffer.compare().
- */
-export function sortsAtOrBefore(one: TableKey, other: TableKey): boolean {
-  const common = Math.min(one.length, other.length);
-  for (let at = 0; at < common; at++) {
-    if (one[at] !== other[at]) return (one[at] as number) < (other[at] as number);
-  }
-  return one.length <= other.length;
 }

@@ -175,8 +175,9 @@ export class Memtable {
     const key = this.#find(this.#lookupKey.of(at));
     if (key === 0 || suffix.length < SUFFIX_BYTES_MIN) return false;
     if ((this.#blocks.sharedBytesOf(key) ?? suffix.length) !== suffix.length) return false;
-    const { sequence, value } = this.#arena.entryAt(key);
-    return sequence >= sequenceMin && value.subarray(-suffix.length).equals(suffix);
+    const value = this.#arena.valueOf(key);
+    if (this.#arena.sequenceAt(value) < sequenceMin) return false;
+    return this.#arena.valueAt(value).subarray(-suffix.length).equals(suffix);
   }
 
   /** Whether a put of the key would store only its prefix. */

@@ -266,20 +266,10 @@ export class RecordArena {
     this.#prefetched[0] = sum;
   }
 
-  /** Returns a key and its newest value as views that are valid until the next change. */
-  entryAt(key: number): TableEntry {
-    const value = this.valueOf(key);
-    return {
-      key: this.tableKeyAt(key),
-      kind: this.kindAt(value),
-      sequence: this.sequenceAt(value),
-      value: this.valueAt(value),
-    };
-  }
-
   /** Returns a copy of a key and its newest value. */
   entryCopyAt(key: number): TableEntry {
-    return { key: this.tableKeyCopyAt(key), ...this.stateCopyAt(key) };
+    const tableKey = this.#copyOf(key * 4 + 1, TABLE_KEY_PREFIX_BYTES + this.keyLengthAt(key));
+    return { key: tableKey, ...this.stateCopyAt(key) };
   }
 
   /** Returns a copy of a key's newest value, with its kind and sequence number. */
@@ -312,23 +302,10 @@ export class RecordArena {
     return this.#copyOf(this.#startOf(value), this.valueLengthAt(value));
   }
 
-  /**
-   * Returns a view of the table key (keyspace, slot, key) that is valid for the lifetime of the
-   * memtable.
-   */
-  tableKeyAt(key: number): TableKey {
-    const at = key * 4 + 1;
-    return this.#bytes.subarray(at, at + TABLE_KEY_PREFIX_BYTES + this.keyLengthAt(key));
-  }
-
   /** Returns a view of the key without its keyspace and slot. */
   keyAt(key: number): Buffer {
     const at = key * 4 + 4;
     return this.#bytes.subarray(at, at + this.keyLengthAt(key));
-  }
-
-  tableKeyCopyAt(key: number): TableKey {
-    return this.#copyOf(key * 4 + 1, TABLE_KEY_PREFIX_BYTES + this.keyLengthAt(key));
   }
 
   /** Copies the table key into `target`, which has exactly its length. */
@@ -444,11 +421,8 @@ export class RecordArena {
    */
   #grow(words: number): void {
     const wanted = Math.max(2 * this.#memory.byteLength, this.#memory.byteLength + words * 4);
-    const { memory, bytes } = { memory: this.#memory, bytes: this.#bytes };
-    assert(
-      memory.byteLength < ARENA_BYTES_MAX,
-      'a memtable is sealed long before it reaches 8 GiB',
-    );
+    const bytes = this.#bytes;
+    assert(bytes.length < ARENA_BYTES_MAX, 'a memtable is sealed long before it reaches 8 GiB');
     const larger = new SharedArrayBuffer(Math.min(ARENA_BYTES_MAX, wanted));
     this.#memory = larger;
     this.#bytes = Buffer.from(larger);

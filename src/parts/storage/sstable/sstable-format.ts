@@ -39,8 +39,7 @@
 import { assert } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../../base/bytes.ts';
 import { crc32 } from '../../../base/checksum.ts';
-import { openPiece } from '../files/piece.ts';
-import { checkFormat, corruptionAt, decodingAt } from '../storage-errors.ts';
+import { checkFormat, corruptionAt } from '../storage-errors.ts';
 import { NEVER, type TableFile, tableName } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 import { decodeSample } from './table-sample.ts';
@@ -60,19 +59,6 @@ export interface Layout {
   readonly filterBytes: number;
   readonly indexBytes: number;
   readonly propertiesBytes: number;
-}
-
-/**
- * Checks a piece of table `number` and returns its payload, which is a view unless it was
- * compressed.
- */
-export function payloadOf(piece: Buffer, number: number, offset: number): Buffer {
-  return openPiece(piece, tableName(number), { number, offset });
-}
-
-/** Runs `decode`, and reports undecodable bytes as CORRUPTION at this offset. */
-export function decodeOrThrowCorruption<T>(number: number, offset: number, decode: () => T): T {
-  return decodingAt(tableName(number), offset, decode);
 }
 
 export function tableCorruption(number: number, offset: number, what: string): Error {

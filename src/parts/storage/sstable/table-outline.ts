@@ -4,19 +4,18 @@
 import { hasCode } from '../../../base/errors.ts';
 import type { DiskFile } from '../../../base/host/host.ts';
 import type { ImmutableFile } from '../files/open-files.ts';
-import { corruption } from '../storage-errors.ts';
+import { openPiece } from '../files/piece.ts';
+import { corruption, decodingAt } from '../storage-errors.ts';
 import { hasEarlierFormat, type TableFile, tableName } from '../table-entry.ts';
 import { areSameUses } from '../values/value-pointer.ts';
 import type { Extent } from './block-index.ts';
 import { convertIndex, splitFilter } from './earlier-table.ts';
 import {
   decodeFooter,
-  decodeOrThrowCorruption,
   decodeProperties,
   FOOTER_BYTES,
   FORMAT_WITHOUT_PREFIX_INDEX,
   type Layout,
-  payloadOf,
   TABLE_FORMAT,
   tableCorruption,
 } from './sstable-format.ts';
@@ -149,6 +148,6 @@ async function readPiece<T>(
   { file, number, extent: { offset, length } }: PieceInFile,
   decode: (payload: Buffer) => T,
 ): Promise<T> {
-  const payload = payloadOf(await file.read(offset, length), number, offset);
-  return decodeOrThrowCorruption(number, offset, () => decode(payload));
+  const payload = openPiece(await file.read(offset, length), file.name, { number, offset });
+  return decodingAt(file.name, offset, () => decode(payload));
 }

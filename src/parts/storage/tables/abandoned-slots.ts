@@ -31,10 +31,8 @@ export class AbandonedSlots {
   hiding(file: number, drops: DropMap): DropMap {
     const abandoned = this.#byFile.get(file);
     if (abandoned === undefined) return drops;
-    const known = this.#combined.get(drops) ?? new Map<number, DropMap>();
-    this.#combined.set(drops, known);
-    if (!known.has(file)) known.set(file, drops.overlaidWith(abandoned));
-    return known.get(file) as DropMap;
+    const known = this.#combined.getOrInsertComputed(drops, () => new Map());
+    return known.getOrInsertComputed(file, () => drops.overlaidWith(abandoned));
   }
 
   with(

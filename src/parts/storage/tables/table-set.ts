@@ -16,13 +16,14 @@
 import type { StoredSpan } from '../engine.ts';
 import type { HashedKey, Loaded, LoadListener, Table } from '../sstable/table-reader.ts';
 import {
+  compareTableKeys,
   type EntryKind,
   slotIndexOf,
   type TableEntry,
   type TableInfo,
   type TableKey,
 } from '../table-entry.ts';
-import { sortsAtOrBefore, TableLevels } from '../table-levels.ts';
+import { TableLevels } from '../table-levels.ts';
 import type { ValueFiles } from '../values/value-files.ts';
 import { type LoadedEntries, LoadResult } from './loaded-entries.ts';
 
@@ -80,13 +81,13 @@ export class LiveTable {
   covers(key: TableKey, slotIndex = slotIndexOf(key)): boolean {
     if (!this.beginsAtOrBefore(key, slotIndex)) return false;
     if (slotIndex !== this.#lastSlot) return slotIndex < this.#lastSlot;
-    return sortsAtOrBefore(key, this.info.lastKey);
+    return compareTableKeys(key, this.info.lastKey) <= 0;
   }
 
   /** `slotIndex` is slotIndexOf(key). */
   beginsAtOrBefore(key: TableKey, slotIndex: number): boolean {
     if (slotIndex !== this.#firstSlot) return this.#firstSlot < slotIndex;
-    return sortsAtOrBefore(this.info.firstKey, key);
+    return compareTableKeys(this.info.firstKey, key) <= 0;
   }
 
   enterSet(): void {
@@ -234,7 +235,8 @@ export class TableSet {
    */
   load({ key, hash, after }: Lookup, onLoaded: () => void): boolean {
     const stopped = this.#stopped;
-    const resumes = stopped?.hash === hash && stopped.after === after && isSame(stopped.key, key);
+    const resumes =
+      stopped?.hash === hash && stopped.after === after && compareTableKeys(stopped.key, key) === 0;
     const lookup = resumes ? stopped : { key: Buffer.from(key), hash, after, runIndex: 0 };
     if (this.#loaded.find(key, hash, kept) && this.#isCurrent(kept, lookup)) return false;
     let isWaiting = false;
@@ -370,10 +372,6 @@ function peekKept(found: StoredSpan): EntryKind | undefined {
 function copyKept({ key }: Lookup): FoundEntry {
   const { kind, sequence } = kept;
   return kind === undefined ? undefined : { key, kind, sequence, value: Buffer.from(kept.view()) };
-}
-
-function isSame(one: TableKey, other: TableKey): boolean {
-  return one.length === other.length && sortsAtOrBefore(one, other) && sortsAtOrBefore(other, one);
 }
 
 /** Returns the last table of a level whose first key is not greater than `key`. */

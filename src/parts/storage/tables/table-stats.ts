@@ -16,10 +16,9 @@ export function tableStats(
     tablesPerLevel[info.level] = (tablesPerLevel[info.level] as number) + 1;
     bytesPerLevel[info.level] = (bytesPerLevel[info.level] as number) + info.bytes;
   }
-  const tableBytes = bytesPerLevel.reduce((sum, bytes) => sum + bytes, 0);
   // The last level holds each key once, and usually it holds most keys.
-  const liveBytes = bytesPerLevel.length > 1 ? Math.max(...bytesPerLevel) : tableBytes;
-  return { tablesPerLevel, tableBytes, liveBytes, tableMemoryBytes: tableMemoryOf(set) };
+  const liveBytes = Math.max(0, ...bytesPerLevel);
+  return { tablesPerLevel, tableBytes: set.bytes, liveBytes, tableMemoryBytes: tableMemoryOf(set) };
 }
 
 export function tableMemoryOf(set: TableSet): number {
