@@ -8,6 +8,7 @@
 
 import { type LookupAddress, type LookupOptions, lookup } from 'node:dns';
 import type { LookupFunction } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Log } from '../host.ts';
 
 /** How long to wait for a lookup if earlier addresses are known. */
@@ -51,7 +52,8 @@ export class PeerNames {
       known.lookup = undefined;
     });
     if (known.addresses.length === 0) return known.lookup;
-    return Promise.race([known.lookup, delay(LOOKUP_WAIT_MS).then(() => known.addresses)]);
+    const waited = sleep(LOOKUP_WAIT_MS, undefined, { ref: false });
+    return Promise.race([known.lookup, waited.then(() => known.addresses)]);
   }
 
   async #lookUp(name: string, known: KnownName): Promise<readonly LookupAddress[]> {
@@ -80,11 +82,5 @@ function resolveBySystem(name: string): Promise<readonly LookupAddress[]> {
       if (error) reject(error);
       else resolve(addresses);
     });
-  });
-}
-
-function delay(ms: number): Promise<void> {
-  return new Promise((resolve) => {
-    setTimeout(resolve, ms).unref();
   });
 }

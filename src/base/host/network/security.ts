@@ -20,7 +20,7 @@ import {
   type TlsOptions,
 } from 'node:tls';
 import { type Address, joinAddress, splitAddress } from '../../ids.ts';
-import { tlsFault } from '../../tls-fault.ts';
+import { NOT_TLS, tlsFault } from '../../tls-fault.ts';
 import type { Clock, Log } from '../host.ts';
 import { LiveFiles } from '../live-files.ts';
 import { findHostMismatch } from './certificate-defects.ts';
@@ -297,7 +297,7 @@ export class NodeSecurity implements PeerSecurity {
 
 /** Returns why the connecting party has no verified certificate; undefined if it has one. */
 function findCertificateFault(socket: Socket): string | undefined {
-  if (!(socket instanceof TLSSocket)) return 'it does not speak TLS';
+  if (!(socket instanceof TLSSocket)) return NOT_TLS;
   // `authorized` alone is not enough: it is true for a resumed session that had no certificate.
   if (socket.getPeerCertificate()?.raw === undefined) return 'it has no certificate';
   if (socket.authorized) return undefined;

@@ -11,7 +11,7 @@
 // identified itself as a node, it gets only a small buffer, and at most UNIDENTIFIED_MAX such
 // connections are kept.
 
-import { createServer, type Server, type Socket } from 'node:net';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../ids.ts';
 import {
@@ -26,7 +26,7 @@ import {
 import { withCheapReads } from './cheap-sockets.ts';
 import type { ConnectionBudget } from './connection-budget.ts';
 import { FrameReader, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
-import { listenError } from './listen-error.ts';
+import { listenOn } from './listen-error.ts';
 import { KEEP_ALIVE_MS, OutgoingConnection } from './outgoing-connection.ts';
 import { AcceptorHandshake } from './peer-greeting.ts';
 import { PeerNames } from './peer-names.ts';
@@ -250,7 +250,8 @@ class TcpEndpoint implements Endpoint {
       try {
         reader.read(chunk);
       } catch (error) {
-        if (!isSendersFault(error)) throw error;
+        // Only a KvorumError is caused by the sender's bytes. Others are bugs in the receiver.
+        if (!(error instanceof KvorumError)) throw error;
         const isTls = greeting.caller === undefined && chunk[0] === TLS_FIRST_BYTE;
         refuse(isTls ? 'it speaks TLS, and this node has no tls-cert' : messageOf(error));
       }
@@ -292,23 +293,8 @@ function machineOf({ remoteAddress = '' }: Socket): string {
   return remoteAddress.replace(/^::ffff:(?=\d+\.)/, '');
 }
 
-/**
- * Whether the error was caused by invalid bytes from the sender. Other errors are bugs in the
- * receiver and must propagate.
- */
-function isSendersFault(error: unknown): boolean {
-  return error instanceof KvorumError;
-}
-
-function listen(server: Server, address: Address): Promise<Address> {
-  const { host, port } = splitAddress(address);
-  return new Promise((resolve, reject) => {
-    server.once('error', (error) => reject(listenError(address, '--peer', error)));
-    server.listen({ host, port }, () => {
-      server.removeAllListeners('error');
-      const bound = server.address();
-      const boundPort = bound !== null && typeof bound === 'object' ? bound.port : port;
-      resolve(joinAddress(host, boundPort));
-    });
-  });
+/** Resolves with the address, in which port 0 is replaced by the assigned port. */
+async function listen(server: Server, address: Address): Promise<Address> {
+  await listenOn(server, address, { flag: '--peer' });
+  return joinAddress(splitAddress(address).host, (server.address() as AddressInfo).port);
 }

@@ -12,7 +12,7 @@
 import type { Server, Socket } from 'node:net';
 import { createServer, TLSSocket, type TlsOptions, type Server as TlsServer } from 'node:tls';
 import { joinAddress } from '../../ids.ts';
-import { reasonOfFailure } from '../../tls-fault.ts';
+import { NOT_TLS, reasonOfFailure } from '../../tls-fault.ts';
 import type { LiveFiles } from '../live-files.ts';
 import type { ConnectionBudget } from './connection-budget.ts';
 import type { Credentials } from './tls-files.ts';
@@ -57,7 +57,6 @@ export const TLS_FIRST_BYTE = 0x16;
 export const HANDSHAKE_MS_MAX = 60_000;
 /** How long a client has to read the last message. */
 const LINGER_MS = 1_000;
-const NO_TLS = 'it does not speak TLS';
 
 /**
  * Adds TLS termination to `server`. Must be called after the server's connection listener is
@@ -135,7 +134,7 @@ class TlsListener {
       else if (plainRefusal === undefined) acceptPlaintext();
       else {
         const response = this.#options.answerProbe?.(chunk);
-        if (response === undefined) this.#reject(socket, { why: NO_TLS, message: plainRefusal });
+        if (response === undefined) this.#reject(socket, { why: NOT_TLS, message: plainRefusal });
         else sendAndClose(socket, response);
       }
     };
