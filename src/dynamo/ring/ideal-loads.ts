@@ -3,7 +3,7 @@
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { sum, sumOf } from '../../base/lists/sums.ts';
 import { type Replication, tiersOf } from './replica-rule.ts';
-import type { Member } from './ring.ts';
+import { type Member, nameRack } from './ring.ts';
 
 /**
  * Returns the ideal replica load of each member: `replication` copies of 16,384 slots, distributed
@@ -31,7 +31,7 @@ export function idealLoads(members: readonly Member[], replication: Replication)
 function idealsWithin(members: readonly Member[], n: number): Float64Array {
   const loads = new Float64Array(members.length);
   const all = members.map((_, index) => index);
-  const racks = grouped(all, (i) => `${members[i]?.rack}\n${members[i]?.dataCenter}`);
+  const racks = grouped(all, (i) => nameRack(members[i] as Member));
   const hosts = racks.map((rack) => grouped(rack, (i) => members[i]?.host ?? ''));
   const { fullTiers } = tiersOf(members, n);
   const weigh = (group: readonly number[]) => sumOf(group, (i) => members[i]?.capacity ?? 0);

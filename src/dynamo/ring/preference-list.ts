@@ -74,8 +74,7 @@ export function computePreferenceLists(ring: Ring, replication: Replication): Pr
         ? selectList(walkFrom(runOwners, run), rule)
         : (byCopyset[copysets.listOf[fromSlot] as number] as PreferenceList);
     const name = `${list.primaries}|${list.fallbacks}`;
-    const index = known.get(name) ?? lists.push(list) - 1;
-    known.set(name, index);
+    const index = known.getOrInsertComputed(name, () => lists.push(list) - 1);
     listOf.fill(index, fromSlot, toSlot + 1);
   }
   for (const list of lists) assert(areOnDistinctHosts(list, ring), 'replicas share no host');

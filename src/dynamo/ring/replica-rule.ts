@@ -12,7 +12,7 @@
 // incomplete tier only until its `extras` are used up.
 
 import { sum, sumOf } from '../../base/lists/sums.ts';
-import type { Member } from './ring.ts';
+import { type Member, nameRack } from './ring.ts';
 import { impossible } from './ring-checks.ts';
 
 /** The replication factor: in total, or per named data center. */
@@ -53,12 +53,12 @@ export class ReplicaRule {
   constructor(
     members: readonly Member[],
     replication: Replication,
-    counts: (index: number) => boolean = () => true,
+    counts: (index: number) => boolean,
   ) {
     const counted = members.filter((_, index) => counts(index));
     const zones = zonesOf(counted, replication);
     this.#hostOf = numbered(members, (member) => member.host);
-    this.#rackOf = numbered(members, (member) => `${member.rack}\n${member.dataCenter}`);
+    this.#rackOf = numbered(members, nameRack);
     this.#zoneOf = Int32Array.from(members, (member) =>
       zones.findIndex((zone) => zone.holds(member)),
     );
@@ -152,12 +152,7 @@ function checkCount(count: number, where: string): void {
 
 /** Computes how `count` replicas are distributed if each tier takes one host from each rack. */
 export function tiersOf(members: readonly Member[], count: number): Zone {
-  const hostsByRack = new Map<string, Set<string>>();
-  for (const { dataCenter, rack, host } of members) {
-    const name = `${rack}\n${dataCenter}`;
-    hostsByRack.set(name, (hostsByRack.get(name) ?? new Set()).add(host));
-  }
-  const sizes = [...hostsByRack.values()].map((hosts) => hosts.size);
+  const sizes = [...Map.groupBy(members, nameRack).values()].map(countHosts);
   let fullTiers = 0;
   let taken = 0;
   for (;;) {
@@ -175,10 +170,5 @@ export function countHosts(members: readonly Member[]): number {
 /** Replaces names by small numbers; equal names get equal numbers. */
 function numbered(members: readonly Member[], nameOf: (member: Member) => string): Int32Array {
   const numbers = new Map<string, number>();
-  return Int32Array.from(members, (member) => {
-    const name = nameOf(member);
-    const number = numbers.get(name) ?? numbers.size;
-    numbers.set(name, number);
-    return number;
-  });
+  return Int32Array.from(members, (member) => numbers.getOrInsert(nameOf(member), numbers.size));
 }

@@ -44,12 +44,11 @@ export function checkMembers(members: readonly Member[]): void {
     }
     total += capacity;
     const location = `rack "${rack}" of data center "${dataCenter}"`;
-    const other = rackOfHost.get(host) ?? location;
+    const other = rackOfHost.getOrInsert(host, location);
     if (other !== location) {
       const why = `host "${host}" is in both ${other} and ${location}`;
       throw impossible(why, 'Give all nodes of one host the same rack and data center.');
     }
-    rackOfHost.set(host, location);
   }
   for (const { id, capacity } of members) {
     const share = (SLOT_COUNT * capacity) / total;

@@ -107,3 +107,8 @@ export function slotsOwned(ring: Omit<Ring, 'epoch'>): Uint32Array {
   for (const { first, last, owner } of runsOf(ring)) (owned[owner] as number) += last + 1 - first;
   return owned;
 }
+
+/** Returns a name that only the members of one rack share. */
+export function nameRack({ dataCenter, rack }: Member): string {
+  return `${rack}\n${dataCenter}`;
+}

@@ -18,11 +18,12 @@ import { uniformSpans } from '../../../base/slot-set.ts';
 import { arrangeCycle } from '../cycle.ts';
 import { type PreferenceTable, selectList } from '../preference-list.ts';
 import { nextQuotas } from '../quota.ts';
-import { type Replication, totalOf } from '../replica-rule.ts';
+import { countHosts, type Replication, totalOf } from '../replica-rule.ts';
 import {
   type Copysets,
   listKeysOf,
   type Member,
+  nameRack,
   ownersIn,
   type Ring,
   type SlotAssignment,
@@ -178,8 +179,7 @@ export class CopysetPlanner {
       const source = this.#locate(fromSlot);
       const isPinned = pins[fromSlot] === 1;
       const name = `${source.owner} ${source.groups.join(' ')} ${isPinned}`;
-      const prices = known.get(name) ?? priceMoves(source, targets, isPinned);
-      known.set(name, prices);
+      const prices = known.getOrInsertComputed(name, () => priceMoves(source, targets, isPinned));
       return { start: fromSlot, end: toSlot + 1, ...prices };
     });
   }
@@ -286,9 +286,5 @@ function hasOneCopysetPerOwner({ assignment }: Plan): boolean {
 /** Whether the members have the same capacity and rack, and each has its own host. */
 function areInterchangeable(members: readonly Member[]): boolean {
   const kinds = new Set(members.map((member) => `${member.capacity} ${nameRack(member)}`));
-  return kinds.size === 1 && new Set(members.map(({ host }) => host)).size === members.length;
-}
-
-function nameRack({ dataCenter, rack }: Member): string {
-  return `${rack}\n${dataCenter}`;
+  return kinds.size === 1 && countHosts(members) === members.length;
 }

@@ -13,7 +13,7 @@
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import { createSeededRng, exactQuotas, RUNS_PER_MEMBER, type SeededRng } from '../quota.ts';
 import { type Replication, totalOf } from '../replica-rule.ts';
-import type { Member, Ring } from '../ring.ts';
+import { type Member, nameRack, type Ring } from '../ring.ts';
 import { checkMembers } from '../ring-checks.ts';
 import { CandidateRing } from './candidate-ring.ts';
 import { polish } from './polish.ts';
@@ -124,7 +124,7 @@ class Neighbourhood {
   constructor(size: number, members: readonly Member[], n: number) {
     this.#size = size;
     this.#hosts = members.map(({ host }) => host);
-    this.#racks = members.map(({ rack, dataCenter }) => `${rack}\n${dataCenter}`);
+    this.#racks = members.map(nameRack);
     const hosts = new Set(this.#hosts).size;
     const racks = new Set(this.#racks).size;
     // With at most n hosts, all of them replicate every slot, so only the pairs matter.

@@ -134,7 +134,7 @@ function fillDeficits(candidate: CandidateRing, trials: number, rng: SeededRng):
   const { owned, quotas } = candidate;
   const quota = (member: number) => quotas[member] as Quota;
   const has = (member: number) => owned[member] as number;
-  const receivers = indices(quotas).filter((member) => has(member) < quota(member).low);
+  const receivers = [...quotas.keys()].filter((member) => has(member) < quota(member).low);
   const receiverSet = new Set(receivers);
   const deficit = (member: number) => Math.floor(quota(member).share) - has(member);
   for (;;) {
@@ -145,7 +145,7 @@ function fillDeficits(candidate: CandidateRing, trials: number, rng: SeededRng):
     );
     const totalDeficit = sumOf(wanting, (member) => deficit(member));
     const excess = (member: number) => Math.max(0, has(member) - quota(member).high);
-    const free = Math.max(0, totalDeficit - sumOf(indices(quotas), (m) => excess(m)));
+    const free = Math.max(0, totalDeficit - sumOf([...quotas.keys()], excess));
     makeBestTransfer(candidate, rng, {
       trials,
       spare: (member) =>
@@ -165,8 +165,8 @@ function giveAway(candidate: CandidateRing, trials: number, rng: SeededRng): voi
   const has = (member: number) => owned[member] as number;
   const fullness = (member: number) => has(member) / quota(member).share;
   for (;;) {
-    if (!indices(quotas).some((member) => has(member) > quota(member).high)) return;
-    const withRoom = indices(quotas)
+    if (!quotas.keys().some((member) => has(member) > quota(member).high)) return;
+    const withRoom = [...quotas.keys()]
       .filter((member) => has(member) < quota(member).high)
       .sort((a, b) => fullness(a) - fullness(b));
     makeBestTransfer(candidate, rng, {
@@ -248,8 +248,4 @@ function pickByLength(ends: readonly number[], rng: SeededRng): number {
 
 function at(numbers: ArrayLike<number>, index: number): number {
   return numbers[index] as number;
-}
-
-function indices(list: readonly unknown[]): number[] {
-  return list.map((_, index) => index);
 }
