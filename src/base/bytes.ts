@@ -424,3 +424,13 @@ export function badBytes(why: string): KvorumError {
     'Report this error with its full message.',
   );
 }
+
+/** Reads a count and that many elements. Throws BAD_BYTES if the count exceeds the bytes left. */
+export function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
+  const count = r.varint();
+  if (count > r.left) throw badBytes(`a list of ${count} elements cannot fit in ${r.left} bytes`);
+  // The first push() would allocate room for 17 elements.
+  const list = new Array<T>(count);
+  for (let index = 0; index < count; index++) list[index] = readOne(r);
+  return list;
+}

@@ -12,8 +12,8 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a stub keeps the expiry of its value',
     file: 'src/dynamo/causality/expired-values.ts',
-    text: 'expiresAt: STUB_EXPIRY, value: NO_VALUE',
-    becomes: 'value: NO_VALUE',
+    text: 'expiresAt: STUB_EXPIRY, value: NO_BYTES',
+    becomes: 'value: NO_BYTES',
   },
   {
     name: 'the intent of a transaction is stripped',

@@ -28,10 +28,11 @@ import { assert } from '../../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { type ExactInteger, narrowInteger } from '../../base/exact-integer.ts';
 import { NO_ORDER } from './counter.ts';
-import { actorOf, INCARNATION_MAX, incarnationOf, NODE_NUMBER_MAX, nodeNumberOf } from './dot.ts';
+import { incarnationOf, NODE_NUMBER_MAX, nodeNumberOf } from './dot.ts';
 import { NO_NODE, NO_ORIGIN } from './origin.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
 import type { Contribution, Counter, CounterOrder, Sibling } from './stored-object.ts';
+import { decodeActor } from './vector-format.ts';
 
 const CONTRIBUTION_BYTES_MIN = 6;
 const OVERWRITE_OFFSET = NODE_NUMBER_MAX + 1;
@@ -122,10 +123,7 @@ function readTime(r: ByteReader, { time: siblingTime, origin }: Sibling): number
 }
 
 function readContribution(r: ByteReader, sibling: Sibling): Contribution {
-  const node = r.varint();
-  const incarnation = r.varint();
-  if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX)
-    throw badBytes('a contribution has an invalid actor');
+  const actor = decodeActor(r.varint(), r.varint());
   const from = r.varint();
   const last = from + r.varint();
   const sum = readNumber(r);
@@ -138,7 +136,7 @@ function readContribution(r: ByteReader, sibling: Sibling): Contribution {
   const hasOrigin = sibling.origin === undefined ? 0 : r.u8();
   if (hasOrigin > 1) throw badBytes(`a contribution has the unknown flag ${hasOrigin}`);
   const origin = hasOrigin === 0 ? undefined : readOrigin(r, sibling.time);
-  return { actor: actorOf(node, incarnation), from, last, sum, seen, seenSum, origin };
+  return { actor, from, last, sum, seen, seenSum, origin };
 }
 
 /** The first byte has the sign and six bits, so that a safe integer never has to be doubled. */

@@ -35,6 +35,7 @@
 // Weber, Bieniusa, Poetzsch-Heffter: "The problem with embedded CRDT counters and a solution"
 // (PaPoC 2016).
 
+import { NO_BYTES } from '../../base/bytes.ts';
 import { addIntegers, type ExactInteger, parseExactInteger } from '../../base/exact-integer.ts';
 import type { Effect } from '../../base/write-effect.ts';
 import { compareDots, type Dot, nodeNumberOf } from './dot.ts';
@@ -63,7 +64,6 @@ import { covers, descends, mergeVectors, type VersionVector } from './version-ve
 /** Maximum length of a value that is parsed as an integer. No counter sum is longer. */
 export const INTEGER_BYTES_MAX = 40;
 const NO_CONTRIBUTIONS: readonly Contribution[] = [];
-const NO_VALUE = Buffer.alloc(0);
 /** The order of a counter that has only been incremented. */
 export const NO_ORDER: CounterOrder = {
   baseNode: NO_NODE,
@@ -579,7 +579,7 @@ function buildSibling(parts: Components): Sibling {
     time,
     expiresAt: isTombstone ? 0 : parts.expiresAt,
     isTombstone,
-    value: isTombstone ? NO_VALUE : value,
+    value: isTombstone ? NO_BYTES : value,
     origin,
     deleted,
     isCollection: isText && parts.isCollection ? true : undefined,

@@ -24,17 +24,9 @@
 
 import { assert } from '../../base/assert.ts';
 import { toByteString } from '../../base/byte-strings.ts';
-import { ByteReader, ByteSpan, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { ByteReader, ByteSpan, ByteWriter, badBytes, readMany } from '../../base/bytes.ts';
 import { isDecimal } from './decimal.ts';
-import {
-  type Actor,
-  actorOf,
-  compareDots,
-  INCARNATION_MAX,
-  incarnationOf,
-  NODE_NUMBER_MAX,
-  nodeNumberOf,
-} from './dot.ts';
+import { type Actor, compareDots, incarnationOf, nodeNumberOf } from './dot.ts';
 import {
   CONTENTS,
   compareEntries,
@@ -50,6 +42,7 @@ import {
   type Version,
 } from './entry-table.ts';
 import type { HybridTime } from './hybrid-clock.ts';
+import { decodeActor } from './vector-format.ts';
 
 const TYPE_MASK = 3;
 const HAS_VALUE = 4;
@@ -217,7 +210,7 @@ class TableReader {
     this.#bytes = bytes;
     this.#reader = new ByteReader(bytes);
     this.#time = time;
-    this.#actors = this.#readList(() => this.#readActor());
+    this.#actors = readMany(this.#reader, (r) => decodeActor(r.varint(), r.varint()));
   }
 
   readTable(names: readonly string[] | undefined): PartialTable {
@@ -289,26 +282,14 @@ class TableReader {
     if (hasRun || (flags & HAS_VALUE) !== 0) reader.skip(reader.varint());
   }
 
-  #readList<Each>(read: () => Each, compare?: (a: Each, b: Each) => number): Each[] {
-    const count = this.#reader.varint();
-    if (count > this.#reader.left) throw badBytes(`${count} items cannot fit into a table`);
-    const list = new Array<Each>(count);
-    for (let i = 0; i < count; i++) {
-      list[i] = read();
-      if (i > 0 && compare !== undefined && compare(list[i - 1]!, list[i]!) >= 0) {
+  #readList<Each>(read: () => Each, compare: (a: Each, b: Each) => number): Each[] {
+    const list = readMany(this.#reader, read);
+    for (let i = 1; i < list.length; i++) {
+      if (compare(list[i - 1]!, list[i]!) >= 0) {
         throw badBytes('the items of a table are not in ascending order');
       }
     }
     return list;
-  }
-
-  #readActor(): Actor {
-    const node = this.#reader.varint();
-    const incarnation = this.#reader.varint();
-    if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) {
-      throw badBytes(`a table has the invalid actor (${node}, ${incarnation})`);
-    }
-    return actorOf(node, incarnation);
   }
 
   #readVersion(): Version {

@@ -18,12 +18,11 @@
 // with a table (crdt/). Values written with the expiry of a stub are transaction intents, which are
 // read even though they have expired.
 
+import { NO_BYTES, varintBytes } from '../../base/bytes.ts';
 import { parseIntegerValue } from './counter.ts';
 import type { PlainObject } from './plain-object.ts';
 import { isMerged, type Sibling, type StoredObject } from './stored-object.ts';
 import { STUB_EXPIRY } from './stub.ts';
-
-const NO_VALUE = Buffer.alloc(0);
 
 /**
  * Returns the earliest horizon at which stripExpired() would change the object, or Infinity if it
@@ -39,7 +38,7 @@ export function stripExpired(object: StoredObject, horizonMs: number): StoredObj
   if (isMerged(object)) return object;
   const siblings = object.siblings.map((sibling) => {
     const isDead = isStrippable(sibling) && sibling.expiresAt <= horizonMs;
-    return isDead ? { ...sibling, expiresAt: STUB_EXPIRY, value: NO_VALUE } : sibling;
+    return isDead ? { ...sibling, expiresAt: STUB_EXPIRY, value: NO_BYTES } : sibling;
   });
   return { context: object.context, siblings };
 }
@@ -50,8 +49,7 @@ export function stripExpired(object: StoredObject, horizonMs: number): StoredObj
  * value length.
  */
 export function encodePlainStub({ bytes, from, versionEnd, expiresAt }: PlainObject): Buffer {
-  let length = versionEnd - from;
-  for (let rest = expiresAt; rest > 0; rest = Math.floor(rest / 0x80)) length -= 1;
+  const length = versionEnd - from - varintBytes(expiresAt);
   const stub = Buffer.allocUnsafe(length + 2);
   for (let i = 0; i < length; i++) stub[i] = bytes[from + i] as number;
   stub[length] = STUB_EXPIRY;

@@ -6,7 +6,14 @@
 // The node number of a closed entry is encoded with 2^21 added to it.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
-import { actorOf, INCARNATION_MAX, incarnationOf, NODE_NUMBER_MAX, nodeNumberOf } from './dot.ts';
+import {
+  type Actor,
+  actorOf,
+  INCARNATION_MAX,
+  incarnationOf,
+  NODE_NUMBER_MAX,
+  nodeNumberOf,
+} from './dot.ts';
 import {
   CUT_ACTOR,
   EMPTY_VECTOR,
@@ -59,12 +66,7 @@ export function readVector(r: ByteReader): VersionVector {
 function readEntry(r: ByteReader): VectorEntry {
   const first = r.varint();
   const isClosed = first >= CLOSED_NODE_OFFSET;
-  const nodeNumber = isClosed ? first - CLOSED_NODE_OFFSET : first;
-  const incarnation = r.varint();
-  if (nodeNumber > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) {
-    throw badBytes(`invalid actor (${nodeNumber}, ${incarnation})`);
-  }
-  const actor = actorOf(nodeNumber, incarnation);
+  const actor = decodeActor(isClosed ? first - CLOSED_NODE_OFFSET : first, r.varint());
   const counter = r.varint();
   if (!isClosed) {
     if (counter === 0) throw badBytes('a version vector has a counter of 0');
@@ -73,4 +75,12 @@ function readEntry(r: ByteReader): VectorEntry {
   if (actor === CUT_ACTOR)
     throw badBytes('the cut marker of a version vector is flagged as closed');
   return { actor, counter, isClosed };
+}
+
+/** Like actorOf(), for numbers that have been read. Throws BAD_BYTES. */
+export function decodeActor(nodeNumber: number, incarnation: number): Actor {
+  if (nodeNumber > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) {
+    throw badBytes(`invalid actor (${nodeNumber}, ${incarnation})`);
+  }
+  return actorOf(nodeNumber, incarnation);
 }

@@ -6,6 +6,7 @@
 // is its own floor, and has set the expiry. Two such siblings merge as under the rule `latest`.
 
 import { toByteString } from '../../base/byte-strings.ts';
+import { NO_BYTES } from '../../base/bytes.ts';
 import {
   elementsOf,
   type MergeableType,
@@ -36,8 +37,6 @@ import {
   shownValueOf,
   typeOfContent,
 } from './shown-value.ts';
-
-const NO_VALUE = Buffer.alloc(0);
 
 type Value = Pick<Sibling, 'expiresAt' | 'isCollection' | 'isTombstone' | 'value'>;
 
@@ -136,7 +135,7 @@ interface TableValue extends Pick<Sibling, 'isCollection' | 'value'> {
 
 function valueOfTable({ entries, resets }: EntryTable, content: Content): TableValue {
   const shown = new Set<Entry>();
-  if (content === 'nothing') return { value: NO_VALUE, shown };
+  if (content === 'nothing') return { value: NO_BYTES, shown };
   const type = typeOfContent(content);
   const index = new ResetIndex(resets);
   const elements = groupByName(entries, type).map((group) => {

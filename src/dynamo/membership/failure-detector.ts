@@ -103,7 +103,7 @@ export class FailureDetector {
   /** Number of times that any member went down. */
   downs = 0;
   #preset: GossipPreset;
-  readonly #records: MemberRecord[];
+  readonly #records: MemberRecord[] = [];
   /** When the next tick is due, postponed by the pauses that were detected since the last tick. */
   #tickDueMs: number;
   readonly #pauses = new OwnPauses();
@@ -116,7 +116,6 @@ export class FailureDetector {
     this.#preset = preset;
     this.#tickDueMs = nowMs + TICK_MS_MAX;
     this.#pauses.add(nowMs);
-    this.#records = [];
     this.extend(count);
   }
 

@@ -35,7 +35,13 @@
 // that cannot exist, because node numbers have 21 bits. So earlier releases skip them. An empty
 // report is left out.
 
-import { type ByteReader, type ByteWriter, badBytes, varintBytes } from '../../base/bytes.ts';
+import {
+  type ByteReader,
+  type ByteWriter,
+  badBytes,
+  readMany,
+  varintBytes,
+} from '../../base/bytes.ts';
 
 export type GossipMessage =
   | {
@@ -196,13 +202,13 @@ export function readGossip(r: ByteReader): GossipMessage {
   const kind = KINDS[number - 1];
   switch (kind) {
     case 'digest':
-      return { kind, sentMs: r.varint(), stamps: readAll(r, readStamp) };
+      return { kind, sentMs: r.varint(), stamps: readMany(r, readStamp) };
     case 'answer':
-      return { kind, heartbeats: readHeartbeats(r), wanted: readAll(r, readStamp) };
+      return { kind, heartbeats: readHeartbeats(r), wanted: readMany(r, readStamp) };
     case 'answer with a clock': {
       const sentMs = r.varint();
       const heartbeats = readHeartbeats(r);
-      return { kind: 'answer', sentMs, heartbeats, wanted: readAll(r, readStamp) };
+      return { kind: 'answer', sentMs, heartbeats, wanted: readMany(r, readStamp) };
     }
     case 'closing':
       return { kind, heartbeats: readHeartbeats(r) };
@@ -305,14 +311,6 @@ function writeHeartbeats(w: ByteWriter, heartbeats: readonly Heartbeat[]): void 
   }
 }
 
-/** Reads entries one by one, so that a malformed count cannot cause a large allocation. */
-function readAll<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
-  const count = r.varint();
-  const all: T[] = [];
-  for (let i = 0; i < count; i++) all.push(readOne(r));
-  return all;
-}
-
 function readStamp(r: ByteReader): Stamp {
   const member = r.varint();
   const generation = r.varint();
@@ -324,7 +322,7 @@ function readStamp(r: ByteReader): Stamp {
 /** Reads heartbeats, merging each extension, report and lag into the preceding heartbeat. */
 function readHeartbeats(r: ByteReader): Heartbeat[] {
   const heartbeats: Heartbeat[] = [];
-  for (const entry of readAll(r, readHeartbeat)) {
+  for (const entry of readMany(r, readHeartbeat)) {
     const last = heartbeats.at(-1);
     if (entry.member < EXTENSION_OFFSET) heartbeats.push(entry);
     else if (last !== undefined) {

@@ -159,7 +159,7 @@ export class Gossip {
     if (tookMs !== undefined) this.#pendingExchanges.delete(exchange);
     this.detector.recordResponse(from, nowMs, tookMs);
     if (message.kind === 'closing' || message.wanted.length === 0) return [];
-    const heartbeats = this.#table.toSend(message.wanted);
+    const { heartbeats } = this.#table.compare(message.wanted);
     return [{ to: from, exchange, message: { kind: 'closing', heartbeats } }];
   }
 

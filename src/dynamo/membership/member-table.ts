@@ -30,7 +30,7 @@ export interface MemberTableOptions {
 }
 
 export class MemberTable {
-  readonly #heartbeats: Heartbeat[];
+  readonly #heartbeats: Heartbeat[] = [];
   readonly #indexes = new Map<number, number>();
   readonly #self: number;
   #bytesMax = 0;
@@ -41,7 +41,6 @@ export class MemberTable {
     assert(self >= 0 && self < members.length, 'a node must be a member of its own cluster');
     this.#self = self;
     this.setMessageBytesMax(messageBytesMax);
-    this.#heartbeats = [];
     this.extend(members);
     this.#heartbeats[self] = { ...this.of(self), generation, epoch };
   }
@@ -161,11 +160,6 @@ export class MemberTable {
       wanted,
       heartbeats: this.#mostOutOfDate(news, this.#bytesMax - pending, heartbeatBytes),
     };
-  }
-
-  /** Returns the wanted heartbeats that are newer than the other node's, as many as fit. */
-  toSend(wanted: readonly Stamp[]): Heartbeat[] {
-    return this.compare(wanted).heartbeats;
   }
 
   #mostOutOfDate(

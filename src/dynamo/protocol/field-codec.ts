@@ -2,7 +2,7 @@
 // reading, and larger codecs are composed of smaller ones. docs/internals/formats.md defines
 // the primitive types.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes, readMany } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../causality/dot.ts';
 import type { Rank } from '../causality/rank.ts';
@@ -128,16 +128,6 @@ export function writeDot(w: ByteWriter, dot: Dot): void {
 
 export function readDot(r: ByteReader): Dot {
   return { actor: r.varint() as Actor, counter: r.varint() };
-}
-
-/** Reads a count and that many elements. Throws BAD_BYTES if the count exceeds the bytes left. */
-export function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
-  const count = r.varint();
-  if (count > r.left) throw badBytes(`a list of ${count} elements cannot fit in ${r.left} bytes`);
-  // The first push() would allocate room for 17 elements.
-  const list = new Array<T>(count);
-  for (let index = 0; index < count; index++) list[index] = readOne(r);
-  return list;
 }
 
 /** Returns the element at `index`. Throws BAD_BYTES if the index is out of range. */

@@ -2,18 +2,10 @@
 //
 //   u8 keyspace │ varint count │ varint member index*, ascending
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes, readMany } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from './addressing.ts';
-import {
-  type Codec,
-  type Fields,
-  KEYSPACE,
-  list,
-  readKeyspace,
-  readMany,
-  VARINT,
-} from './field-codec.ts';
+import { type Codec, type Fields, KEYSPACE, list, readKeyspace, VARINT } from './field-codec.ts';
 
 /** Names a replica group: the slots of a keyspace that have this set of primaries. */
 export interface GroupId {

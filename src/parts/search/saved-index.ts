@@ -13,7 +13,7 @@
 // read only where the rules give the same result.
 
 import { encodeUtf8 } from '../../base/byte-text.ts';
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, NO_BYTES, readMany } from '../../base/bytes.ts';
 import type { Analysis, Token, Value } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
 import type { Document, DocumentStore } from './document-store.ts';
@@ -26,7 +26,6 @@ const FINAL_SIGMA = encodeUtf8('ς');
 /** Encoding a chunk of this size takes a few milliseconds. */
 const CHUNK_BYTES = 128 * 1024;
 const CODES = { none: 0, number: 1, string: 2, firstKnown: 3 } as const;
-const NO_BYTES = new Uint8Array(0);
 
 export interface SavedDocument {
   readonly key: string;
@@ -111,7 +110,7 @@ export function* decodeChunk(definition: IndexDefinition, chunk: Buffer): Genera
     const expiresAtMs = requireNumber(readValue(reader, known));
     const score = requireNumber(readValue(reader, known));
     const digest = reader.u32() | 0;
-    const inexactFields = format === 1 ? jsonFields : readOrdinals(reader);
+    const inexactFields = format === 1 ? jsonFields : readMany(reader, () => reader.varint());
     const tokens: (Token[] | undefined)[] = [];
     const sortValues: Value[] = [];
     const vectors: Vector[] = [];
@@ -140,12 +139,6 @@ function isOutdated(definition: IndexDefinition, values: readonly Value[]): bool
     definition.fields.some(({ kind, flags }) => kind !== 'NUMERIC' && flags.has('UNF')) ||
     definition.locations.some(({ path, identifier }) => path && identifier.includes('?'))
   );
-}
-
-function readOrdinals(reader: ByteReader): number[] {
-  const ordinals: number[] = [];
-  for (let count = reader.varint(); count > 0; count--) ordinals.push(reader.varint());
-  return ordinals;
 }
 
 function readValue(reader: ByteReader, known: Value[]): Token {

@@ -7,9 +7,9 @@
 //   value    u8 0 missing, or u8 1 string or 2 collection │ varint expiry │ bytes value
 //   cursor   bytes key │ varint token │ varint count │ varint number of an unread page*
 
-import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, readMany } from '../../../base/bytes.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
-import { oneOf, readMany } from '../field-codec.ts';
+import { oneOf } from '../field-codec.ts';
 import { END_OF_PAGES } from '../page-keys.ts';
 import type { LiveValue } from '../request.ts';
 

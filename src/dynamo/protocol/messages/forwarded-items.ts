@@ -18,13 +18,19 @@
 // and receipts to node ids by index, because the requests of one batch share only a few receipts
 // and ids.
 
-import { ByteReader, type ByteSpan, type ByteWriter, badBytes } from '../../../base/bytes.ts';
+import {
+  ByteReader,
+  type ByteSpan,
+  type ByteWriter,
+  badBytes,
+  readMany,
+} from '../../../base/bytes.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import type { KeySpan } from '../../../parts/storage/engine.ts';
 import { rankOfBlindWrite } from '../../causality/rank.ts';
 import { readVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
-import { oneOf, readDot, readMany } from '../field-codec.ts';
+import { oneOf, readDot } from '../field-codec.ts';
 import type { FastPathValue, GetOutcome, Receipt, WriteOutcome, WriteReceipt } from '../request.ts';
 import type { BatchItems } from './batch-items.ts';
 import type { CoordinatedMany } from './messages.ts';

@@ -1,7 +1,7 @@
 // The commands that a leader executes and their results, with the encoding in which `log-execute`
 // and `log-executed` carry them (log-messages.ts).
 
-import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, readMany } from '../../../base/bytes.ts';
 import { ERROR_CODES, KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
@@ -15,7 +15,6 @@ import {
   optional,
   RANK,
   readDot,
-  readMany,
   readSlot,
   record,
   VARINT,

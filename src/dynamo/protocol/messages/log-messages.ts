@@ -34,10 +34,10 @@
 //
 // Numbers without a type are varints.
 
-import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, readMany } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MemberIndex } from '../addressing.ts';
-import { type Codec, readMany } from '../field-codec.ts';
+import type { Codec } from '../field-codec.ts';
 import { type GroupId, readGroupId, writeGroupId } from '../group-id.ts';
 import { COMMIT_RECORDS } from './commit-codec.ts';
 import type { CommitRecord, Intent } from './commit-messages.ts';

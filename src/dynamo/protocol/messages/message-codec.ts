@@ -2,7 +2,7 @@
 // which the tables here list them. messages.ts says what the fields mean, and
 // wire.test.ts has examples. Decoded buffers are views of the input.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes, readMany } from '../../../base/bytes.ts';
 import { ERROR_CODES } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import { EDIT_NAMES } from '../../../parts/datatypes/strings/edit.ts';
@@ -26,7 +26,6 @@ import {
   raw,
   readDot,
   readKeyspace,
-  readMany,
   record,
   SLOT,
   TEXT,

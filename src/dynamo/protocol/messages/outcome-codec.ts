@@ -21,11 +21,11 @@
 //   level     0 the keyspace's default; 1 │ varint number; 2 one; 3 quorum; 4 local-quorum;
 //             5 each-quorum; 6 all
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes, readMany } from '../../../base/bytes.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import { type ConsistencyLevel, LEVEL_NAMES } from '../consistency-level.ts';
-import { oneOf, RANK, readDot, readMany, writeDot } from '../field-codec.ts';
+import { oneOf, RANK, readDot, writeDot } from '../field-codec.ts';
 import type { Durability } from '../keyspace.ts';
 import type { Progress } from '../quorum-requirement.ts';
 import type { GetOutcome, LiveValue, MergeReport, Receipt } from '../request.ts';

@@ -1,13 +1,13 @@
 // The commands of the log with which nodes maintain, copy and restore collections. Each has the
 // result `executed`, with the bytes that are described here.
 
-import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, readMany } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { CollectionId } from '../../../parts/datatypes/envelope.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { FieldExpiry } from '../execution.ts';
-import { oneOf, readMany } from '../field-codec.ts';
+import { oneOf } from '../field-codec.ts';
 import {
   type Chunk,
   type ChunkCursor,

@@ -8,11 +8,11 @@
 //
 // Numbers without a type are varints. The offsets are those of the complete entry.
 
-import { badBytes } from '../../../base/bytes.ts';
+import { badBytes, readMany } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
-import { BYTES, list, readDot, readMany, record, SLOT, VARINT, writeDot } from '../field-codec.ts';
+import { BYTES, list, readDot, record, SLOT, VARINT, writeDot } from '../field-codec.ts';
 
 export interface RepeatedValue {
   readonly slot: Slot;

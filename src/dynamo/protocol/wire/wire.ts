@@ -17,13 +17,18 @@
 // the relay lists. Each of them replies to the requester directly. relayable.ts lists the requests
 // that may be relayed.
 
-import { type ByteReader, type ByteWriter, badBytes, copyUnpooled } from '../../../base/bytes.ts';
+import {
+  type ByteReader,
+  type ByteWriter,
+  badBytes,
+  copyUnpooled,
+  readMany,
+} from '../../../base/bytes.ts';
 import { type ClusterId, UUID_BYTES } from '../../../base/ids.ts';
 import { explainOldRelease, OWN_RELEASE, UNNUMBERED_RELEASE } from '../../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { type GossipMessage, readGossip, writeGossip } from '../../membership/gossip-message.ts';
 import { DISK_STATES_BYTES, type DiskStates, readDiskStates } from '../disk-state.ts';
-import { readMany } from '../field-codec.ts';
 import {
   BATCH_REPLIES,
   BATCH_REQUESTS,

@@ -14,14 +14,13 @@
 //
 // Source: the incremental repair of Cassandra 2.1.
 
-import { ByteReader, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, copyUnpooled, readMany } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { Entry } from '../../../parts/storage/engine.ts';
 import type { RecordPut } from '../../local-data/node-engine.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { readMany } from '../../protocol/field-codec.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { SyncPoint } from '../../protocol/messages/range-messages.ts';
 import type { BaseContext } from './base-context.ts';

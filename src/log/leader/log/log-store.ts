@@ -18,7 +18,7 @@
 // A value that it repeats has a record of its own, which shares its bytes with the key's copy.
 
 import { assert } from '../../../base/assert.ts';
-import { ByteReader, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, copyUnpooled, readMany } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { bisect } from '../../../base/lists/bisect.ts';
@@ -29,7 +29,7 @@ import type {
   RecordKey,
   RecordPut,
 } from '../../../dynamo/local-data/node-engine.ts';
-import { readKeyspace, readMany } from '../../../dynamo/protocol/field-codec.ts';
+import { readKeyspace } from '../../../dynamo/protocol/field-codec.ts';
 import { readGroupId, writeGroupId } from '../../../dynamo/protocol/group-id.ts';
 import { PURGE_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
 import {

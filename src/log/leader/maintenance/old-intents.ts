@@ -9,7 +9,7 @@
 // An item that names the intent key itself marks a transaction that has already written other keys.
 // node/intent-upgrade.ts finds the intents, and asks the leaders to finish them.
 
-import { ByteReader, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, badBytes, readMany } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { isSeen } from '../../../dynamo/causality/counter.ts';
@@ -17,7 +17,7 @@ import { isLive, latestOf } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { readVector } from '../../../dynamo/causality/vector-format.ts';
 import { covers, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
-import { oneOf, readMany } from '../../../dynamo/protocol/field-codec.ts';
+import { oneOf } from '../../../dynamo/protocol/field-codec.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../../dynamo/ring/slot.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';
 

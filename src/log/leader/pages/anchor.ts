@@ -5,13 +5,12 @@
 //
 // Invariant: once a collection has no anchor, no head that refers to it can ever be read again.
 
-import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, readMany } from '../../../base/bytes.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import { LOG } from '../../../dynamo/causality/position.ts';
 import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import { isStub } from '../../../dynamo/causality/stub.ts';
 import { covers } from '../../../dynamo/causality/version-vector.ts';
-import { readMany } from '../../../dynamo/protocol/field-codec.ts';
 import { type CollectionId, idOfValue, NO_PAGES } from '../../../parts/datatypes/envelope.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 

@@ -31,7 +31,7 @@
 // before a directory got its history is run 0.
 
 import { assert } from '../../../../base/assert.ts';
-import { ByteReader, ByteWriter, copyUnpooled } from '../../../../base/bytes.ts';
+import { ByteReader, ByteWriter, copyUnpooled, readMany } from '../../../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../../../base/errors.ts';
 import { INCARNATION_EPOCH_MS, type Slot } from '../../../../base/ids.ts';
 import { appendTo } from '../../../../base/lists/short-lists.ts';
@@ -40,7 +40,6 @@ import type { SpaceUse } from '../../../../parts/storage/engine-key.ts';
 import type { RecordPut } from '../../../local-data/node-engine.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type DiskState, type DiskStates, NO_DISK_STATE } from '../../../protocol/disk-state.ts';
-import { readMany } from '../../../protocol/field-codec.ts';
 import { PURGE_KEYSPACE } from '../../../protocol/keyspace.ts';
 import type { BaseContext } from '../base-context.ts';
 
