@@ -76,6 +76,12 @@ export interface Stem {
   count: number;
 }
 
+export interface Snapshot {
+  readonly version: number;
+  readonly documents: DocumentBitmap;
+  close(): void;
+}
+
 /** Returns the weight by which a word of this field counts, which Redis rounds down. */
 export function weighField(field: Field): number {
   return field.kind === 'TEXT' ? Math.max(1, Math.floor(field.weight)) : 0;
@@ -102,7 +108,7 @@ export class DocumentStore {
   readonly #terms: (Term | undefined)[] = [undefined];
   readonly #freeIds: number[] = [];
   /** The versions of the open snapshots, in ascending order. */
-  readonly #snapshots = new Set<{ readonly version: number }>();
+  readonly #snapshots = new Set<Snapshot>();
   readonly #retired = new LinkedList<Document>();
   /** The document that was retired first, which is not in the list. */
   #oldestRetired: Document | undefined;
@@ -202,9 +208,13 @@ export class DocumentStore {
 
   /** Keeps the documents of the current version until `close()` is called. */
   openSnapshot(): Snapshot {
-    const snapshot: Snapshot = new Snapshot(this.#version, this.table.readCurrent(), () => {
-      if (this.#snapshots.delete(snapshot)) this.table.release(snapshot.documents);
-    });
+    const snapshot: Snapshot = {
+      version: this.#version,
+      documents: this.table.readCurrent(),
+      close: () => {
+        if (this.#snapshots.delete(snapshot)) this.table.release(snapshot.documents);
+      },
+    };
     this.#snapshots.add(snapshot);
     return snapshot;
   }
@@ -367,16 +377,14 @@ export class DocumentStore {
     if (postings.documents.length > 2 * postings.count) this.#awaitingCompaction.add(postings);
   }
 
-  #deleteTerm({ id, value, dictionary, stem }: Term): void {
+  #deleteTerm(term: Term): void {
+    const { id, value, dictionary, stem } = term;
     dictionary.delete(value);
     this.#terms[id] = undefined;
     this.#freeIds.push(id);
     this.#objectBytes -= FOOTPRINTS.term + measureValue(value);
     if (stem === undefined) return;
-    stem.words.splice(
-      stem.words.findIndex((word) => word.id === id),
-      1,
-    );
+    stem.words.splice(stem.words.indexOf(term), 1);
     if (stem.words.length > 0) return;
     this.stems.delete(stem.value);
     this.#objectBytes -= FOOTPRINTS.stem + measureValue(stem.value);
@@ -394,21 +402,5 @@ export class DocumentStore {
     this.#postingCount -= postings.documents.length - kept.length;
     postings.documents = kept.slice();
     this.postingsBitmaps.forget(postings);
-  }
-}
-
-export class Snapshot {
-  readonly version: number;
-  readonly documents: DocumentBitmap;
-  readonly close: () => void;
-
-  constructor(version: number, documents: DocumentBitmap, close: () => void) {
-    this.version = version;
-    this.documents = documents;
-    this.close = close;
-  }
-
-  contains(document: Document): boolean {
-    return this.documents.has(document.number);
   }
 }

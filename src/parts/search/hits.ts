@@ -15,8 +15,6 @@ import { partition, Ranking } from './selection/ranking.ts';
 import { type Explanation, measureExplanation } from './selection/score-explanation.ts';
 import { COSTS } from './work-meter.ts';
 
-export type { Visibility };
-
 /** The object of a hit or of a ranked document, with its numbers and its place in an array. */
 const HIT_BYTES = 100;
 /** A value that a hit shares with the index. */
@@ -258,13 +256,11 @@ class HitFinder {
   }
 }
 
-export type HitOrder = (one: Hit, other: Hit) => number;
-
 /**
  * Returns the order of the results: that of SORTBY, else by distance for KNN, else by score.
  * Documents without the sorted field come last in both directions.
  */
-export function chooseOrder({ sortOrder, query }: SearchRequest): HitOrder {
+export function chooseOrder({ sortOrder, query }: SearchRequest): (one: Hit, other: Hit) => number {
   if (sortOrder !== undefined) {
     const sign = sortOrder.isDescending ? -1 : 1;
     return (one, other) =>

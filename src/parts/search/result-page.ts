@@ -9,16 +9,10 @@ import type { Steps } from '../datatypes/steps.ts';
 import { analyze } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
 import { DocumentStore } from './document-store.ts';
-import {
-  chooseOrder,
-  findBestHits,
-  findHits,
-  type Hit,
-  measureHit,
-  type Visibility,
-} from './hits.ts';
+import { chooseOrder, findBestHits, findHits, type Hit, measureHit } from './hits.ts';
 import { listIndexedValues, listValues, type NamedValue } from './result-values.ts';
 import type { SearchRequest } from './search-request.ts';
+import type { Visibility } from './selection/matches.ts';
 import { computeDigest, type Source, SourceReader } from './source.ts';
 
 /** The objects that hold one value of a result. */

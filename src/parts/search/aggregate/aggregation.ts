@@ -9,8 +9,8 @@
 import { RandomIndexes } from '../../datatypes/random-indexes.ts';
 import type { Steps } from '../../datatypes/steps.ts';
 import type { DocumentStore } from '../document-store.ts';
-import type { Visibility } from '../hits.ts';
 import type { MemoryMeter } from '../result-page.ts';
+import type { Visibility } from '../selection/matches.ts';
 import { WorkMeter } from '../work-meter.ts';
 import { readRows } from './document-reading.ts';
 import { groupRows } from './grouping.ts';

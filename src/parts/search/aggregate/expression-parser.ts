@@ -5,7 +5,7 @@
 // An operand is a number, a quoted string, NULL, @property, function(…) or (…).
 
 import { abbreviate, refuse, refuseUnsupported } from '../option-reader.ts';
-import { findWordEnd, removeEscapes } from '../words.ts';
+import { findWordEnd, removeEscapes, removePunctuationEscapes } from '../words.ts';
 import { type BuiltIn, FUNCTIONS } from './functions.ts';
 import type { Scalar } from './values.ts';
 
@@ -34,8 +34,6 @@ const SIGN_PRECEDENCE = 8;
 
 const SPACES = /[\0- ]*/y;
 const TOKEN = /(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?|[a-z]\w*|[=!<>]=|&&|\|\||[\s\S]/iy;
-/** In a string, a backslash escapes only punctuation and spaces. */
-const ESCAPE = /\\([\t-\r -/:-@[-`{-~])/g;
 
 export type Operator = keyof typeof PRECEDENCES;
 
@@ -106,7 +104,7 @@ class ExpressionParser {
     }
     if (token[0] === '@') return { kind: 'property', name: removeEscapes(token.slice(1)) };
     if (/^['"]/.test(token)) {
-      return { kind: 'literal', value: token.slice(1, -1).replace(ESCAPE, '$1') };
+      return { kind: 'literal', value: removePunctuationEscapes(token.slice(1, -1)) };
     }
     if (/^[\d.]/.test(token)) return { kind: 'literal', value: Number(token) };
     if (this.#token === '(') return this.#parseCall(token);

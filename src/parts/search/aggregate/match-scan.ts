@@ -6,7 +6,8 @@
 
 import { type Steps, sortInSteps } from '../../datatypes/steps.ts';
 import type { DocumentStore } from '../document-store.ts';
-import { type CollectOptions, compareKeys, findHits, type Visibility } from '../hits.ts';
+import { type CollectOptions, compareKeys, findHits } from '../hits.ts';
+import type { Visibility } from '../selection/matches.ts';
 import { COSTS } from '../work-meter.ts';
 import type { Plan } from './plan.ts';
 import type { RowLoader } from './row-loader.ts';

@@ -3,10 +3,10 @@
 import type { Steps } from '../../datatypes/steps.ts';
 import type { IndexDefinition } from '../definition.ts';
 import type { DocumentStore } from '../document-store.ts';
-import type { Visibility } from '../hits.ts';
 import { refuse } from '../option-reader.ts';
 import type { MemoryMeter } from '../result-page.ts';
 import type { Field } from '../schema-field.ts';
+import type { Visibility } from '../selection/matches.ts';
 import { COSTS, WorkMeter } from '../work-meter.ts';
 
 /** A tag and its key in two lists, and the tag in the reply. */
@@ -41,7 +41,7 @@ export function* listTagValues(
       for (const document of documents) {
         meter.charge(4 * COSTS.visit);
         if (meter.isStepOver()) yield;
-        if (!snapshot.contains(document) || document.expiresAtMs <= nowMs) continue;
+        if (!snapshot.documents.has(document.number) || document.expiresAtMs <= nowMs) continue;
         if (mayRead?.(document.key) === false) continue;
         const tag = value as string;
         memory.add(TAG_BYTES + tag.length);

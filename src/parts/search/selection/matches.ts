@@ -157,7 +157,7 @@ export class Matches {
         meter.charge(COSTS.visit);
         if (meter.isStepOver()) yield;
         const document = documents[at] as Document;
-        if (!this.#snapshot.contains(document) || seen?.has(document)) continue;
+        if (!this.#snapshot.documents.has(document.number) || seen?.has(document)) continue;
         seen?.add(document);
         const score = this.#admit(document.number, true);
         const steps = score === undefined ? undefined : visitor(document.number, score);

@@ -117,11 +117,10 @@ export class DistanceBounds {
   }
 
   #getEncodedQuery({ center }: Block): EncodedQuery | undefined {
-    if (!this.#encodedQueries.has(center)) {
+    return this.#encodedQueries.getOrInsertComputed(center, () => {
       this.#meter.charge(COSTS.clause * center.length);
-      this.#encodedQueries.set(center, encodeQuery(this.#codes, this.#query, center));
-    }
-    return this.#encodedQueries.get(center);
+      return encodeQuery(this.#codes, this.#query, center);
+    });
   }
 }
 
