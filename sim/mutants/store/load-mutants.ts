@@ -28,8 +28,8 @@ export const LOAD_MUTANTS: readonly Mutant[] = [
   {
     name: 'canary: a load supersedes the keys of clients',
     file: STAMP,
-    text: 'const kept = new Set(present.kept);',
-    becomes: 'const kept = new Set<number>();',
+    text: 'this.#kept = new Set(present.kept);',
+    becomes: 'this.#kept = new Set<number>();',
   },
   {
     name: 'canary: a loaded value outranks a write that has not seen it',

@@ -257,12 +257,11 @@ class BatchBuilder {
   #addChunk(chunk: Chunk): void {
     const { key, token } = chunk;
     this.#checkKey(key, KEY_BYTES_MAX);
-    const joined = this.#chunks.get(token) ?? { first: chunk, pages: [] };
+    const joined = this.#chunks.getOrInsert(token, { first: chunk, pages: [] });
     if (joined.first !== chunk && (chunk.isFirst || !joined.first.key.equals(key))) {
       throw badBytes(`two collections of slot ${this.#slot} have the same token`);
     }
     for (const page of chunk.pages) joined.pages.push(page);
-    this.#chunks.set(token, joined);
     if (!chunk.isLast) return;
     this.#chunks.delete(token);
     this.#endKey(this.#putChunks(joined, chunk));

@@ -3,7 +3,6 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
-import type { SlotSpan } from '../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView, OtherSide } from '../../../dynamo/protocol/cluster-view.ts';
 import { majority } from '../../../dynamo/protocol/consistency-level.ts';
@@ -12,13 +11,10 @@ import {
   defaultRequirement,
   isMetBy,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
-
-export interface KeyspaceSpan extends SlotSpan {
-  readonly keyspace: KeyspaceNumber;
-}
+import type { SlotRange } from '../../../parts/storage/engine-key.ts';
 
 /** Returns the members that hold every slot of the span, the primaries first. */
-export function listReplicas(view: ClusterView, span: KeyspaceSpan): readonly MemberIndex[] {
+export function listReplicas(view: ClusterView, span: SlotRange): readonly MemberIndex[] {
   const replicasOf = (slot: Slot) => view.replicas(view.keyspace(span.keyspace, slot), slot);
   let common = replicasOf(span.fromSlot);
   for (let slot = span.fromSlot; slot <= span.toSlot; slot++) {
@@ -37,7 +33,7 @@ export function nameReplicas(view: ClusterView, keyspace: KeyspaceNumber, slot: 
 /** Returns NOT_ENOUGH_REPLICAS unless the members suffice for every slot of the span. */
 export function findMissingCopies(
   view: ClusterView,
-  span: KeyspaceSpan,
+  span: SlotRange,
   members: readonly MemberIndex[],
 ): KvorumError | undefined {
   const home = view.dataCenterOf(view.self);

@@ -157,10 +157,9 @@ export class RecordStamper {
 
   constructor(records: Buffer, rules: StampedRecords) {
     const { dot, present } = rules.stamp;
-    const kept = new Set(present.kept);
     this.#rules = rules;
     this.#reader = new RecordsReader(records);
-    this.#kept = kept;
+    this.#kept = new Set(present.kept);
     this.#predecessors = mergePredecessors([present]);
     this.#context = withDot(EMPTY_VECTOR, dot);
   }
@@ -271,9 +270,7 @@ function groupPredecessors(byIndex: ReadonlyMap<number, Predecessor>): PresentKe
   const groups = new Map<string, Predecessor & { readonly indexes: number[] }>();
   for (const [index, predecessor] of byIndex) {
     const name = JSON.stringify(predecessor);
-    const group = groups.get(name) ?? { ...predecessor, indexes: [] };
-    groups.set(name, group);
-    group.indexes.push(index);
+    groups.getOrInsert(name, { ...predecessor, indexes: [] }).indexes.push(index);
   }
   return [...groups.values()];
 }

@@ -205,8 +205,8 @@ export class TableIngestion {
     if (deadFrom(version) > 0 && !isPage(at)) sums.count -= 1;
     const bucket = expiryBucketOf(version);
     if (bucket !== NO_BUCKET) {
-      const counts = this.#leftOutExpiries.get(at.slot) ?? new Map<number, number>();
-      this.#leftOutExpiries.set(at.slot, counts.set(bucket, (counts.get(bucket) ?? 0) + 1));
+      const counts = this.#leftOutExpiries.getOrInsert(at.slot, new Map());
+      counts.set(bucket, (counts.get(bucket) ?? 0) + 1);
     }
     return object;
   }
