@@ -10,7 +10,7 @@ import { readResidentBytes } from '../../redis/services/machine/memory-usage.ts'
 import type { CommandCalls, KeyLoad } from '../api/reports.ts';
 import { dataBytesOf, type KeyCounter, nameKeyspace } from './node-report.ts';
 import type { ProcessView } from './process-view.ts';
-import { addCounts, type CacheLookups, coarsen, type Sample, summarizeLookups } from './samples.ts';
+import { addCounts, coarsen, type Sample, summarizeLookups } from './samples.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -68,8 +68,7 @@ export class SampleStore {
 }
 
 /** One reading of the cumulative counters. */
-type Totals = Pick<Sample, 'reads' | 'writes' | 'failed' | 'cpuMs' | 'commands'> & {
-  readonly cache: CacheLookups;
+type Totals = Pick<Sample, 'reads' | 'writes' | 'failed' | 'cpuMs' | 'commands' | 'cache'> & {
   readonly monotonicMs: number;
 };
 
@@ -160,7 +159,7 @@ export class History {
         misses: now.cache.misses - before.cache.misses,
       },
       keys: sum(counts.map(({ keys }) => keys)),
-      storedKeys: sum(counts.map(({ storedKeys = 0 }) => storedKeys)),
+      storedKeys: sum(counts.map(({ storedKeys }) => storedKeys)),
       dataBytes: dataBytesOf(metrics),
       memoryBytes: readResidentBytes(),
       clients: info.connectionCount(),

@@ -28,22 +28,19 @@ export function metricsPage(view: ProcessView): MetricsPage {
   if (machine !== undefined) registry.setDefaultLabels({ process: view.name });
   // The registry needs only a metric's `get` method. A gauge of prom-client would export 0 for a
   // reading that is undefined.
+  const register = (heading: Record<'name' | 'help' | 'type', string>, read: () => unknown[]) => {
+    const get = async () => ({ ...heading, values: read() });
+    registry.registerMetric({ name: heading.name, get } as unknown as Metric);
+  };
   for (const { type, name, labels, help, read } of METRIC_ROWS) {
-    const get = async () => ({ name, help, type, values: samplesOf(labels, read(view, node)) });
-    registry.registerMetric({ name, get } as unknown as Metric);
+    register({ name, help, type }, () => samplesOf(labels, read(view, node)));
   }
   // The node has already filled the buckets. A histogram of prom-client would have to observe every
   // request.
   for (const [name, help, field] of HISTOGRAM_ROWS) {
-    const get = async () => {
-      return {
-        name,
-        help,
-        type: 'histogram',
-        values: node ? bucketSamples(name, node[field]) : [],
-      };
-    };
-    registry.registerMetric({ name, get } as unknown as Metric);
+    register({ name, help, type: 'histogram' }, () =>
+      node ? bucketSamples(name, node[field]) : [],
+    );
   }
   const text = async () => {
     const others = (await machine?.collectOtherMetrics()) ?? [];
@@ -101,7 +98,6 @@ function bucketSamples(name: string, { counts, sumMs }: Histogram) {
  */
 function collectProcessMetrics(registry: Registry): void {
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: NEVER_MS });
-  // Node.js before release 26 ignores the option and measures with a timer.
   const lag = monitorEventLoopDelay({ samplePerIteration: true });
   lag.enable();
   const statistics = {

@@ -19,7 +19,7 @@
 // texts of Redis. We are stricter on one point: a length line and a body must end in CR LF. After a
 // protocol error nothing more is parsed.
 
-import { ByteSpan } from '../../../base/bytes.ts';
+import { ByteSpan, NO_BYTES } from '../../../base/bytes.ts';
 import { isBlank, splitInlineWords } from '../../../base/inline-words.ts';
 import { PROPERTY_NAMES, type PropertyName } from '../../../redis/commands/keys/key-properties.ts';
 import type { RespLimits } from '../../../redis/sessions/limits.ts';
@@ -29,8 +29,6 @@ const CR = 0x0d;
 const DOLLAR = 0x24;
 const ASTERISK = 0x2a;
 const ZERO = 0x30;
-
-const EMPTY = Buffer.alloc(0);
 
 /** Special results of reading a length line. */
 const NEGATIVE = -1;
@@ -107,7 +105,7 @@ export class RespParser {
   readonly #names: CommandNameCache;
   readonly #isAuthenticated: () => boolean;
   /** Unparsed bytes are `#bytes[#from … #end)`; after `#end` there may be room to append. */
-  #bytes: Buffer = EMPTY;
+  #bytes: Buffer = NO_BYTES;
   #from = 0;
   #end = 0;
   #isOwnBuffer = false;
@@ -386,7 +384,7 @@ export class RespParser {
     this.#wantsMore = true;
     // Drop the buffer, so that an idle connection does not retain its last command.
     if (this.#from === this.#end) {
-      this.#bytes = EMPTY;
+      this.#bytes = NO_BYTES;
       this.#from = this.#end = 0;
       this.#isOwnBuffer = false;
     }
@@ -395,7 +393,7 @@ export class RespParser {
 
   #fail(why: string): false {
     this.#error = `ERR Protocol error: ${why}`;
-    this.#bytes = EMPTY;
+    this.#bytes = NO_BYTES;
     this.#dropArguments();
     this.#from = this.#end = this.#argumentsLeft = 0;
     return false;
@@ -404,8 +402,7 @@ export class RespParser {
   #readCount(): boolean {
     const count = this.#readLength('too big mbulk count string');
     if (count === INCOMPLETE) return false;
-    if (count === INVALID) return this.#fail('invalid multibulk length');
-    if (count === HUGE_LENGTH) return this.#fail('invalid multibulk length');
+    if (count === INVALID || count === HUGE_LENGTH) return this.#fail('invalid multibulk length');
     if (count > LOGIN_ARGUMENTS_MAX && !this.#isAuthenticated()) {
       return this.#fail('unauthenticated multibulk length');
     }
@@ -413,7 +410,7 @@ export class RespParser {
     this.#commandBytes = 0;
     const max = this.#limits.argumentsMax;
     if (count > max) {
-      this.refuse(tooLarge(`the command has ${count} words, but the maximum is ${max}`, IN_PARTS));
+      this.refuse(tooLarge(`the command has ${count} words, but the maximum is ${max}`));
     }
     return true;
   }
@@ -436,8 +433,7 @@ export class RespParser {
       const hint = `it has ${length} bytes; compress it, or split it over several keys`;
       this.refuse(`ERR value is larger than ${bulkBytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`);
     } else if (this.#commandBytes > commandBytesMax) {
-      const what = `the command is larger than ${commandBytesMax} bytes`;
-      this.refuse(tooLarge(what, IN_PARTS));
+      this.refuse(tooLarge(`the command is larger than ${commandBytesMax} bytes`));
     }
     return true;
   }
@@ -600,10 +596,8 @@ export class RespParser {
   }
 }
 
-const IN_PARTS = 'send it in parts';
-
-function tooLarge(what: string, advice: string): string {
-  return `ERR ${what}; ${advice} [VALUE_TOO_LARGE]`;
+function tooLarge(what: string): string {
+  return `ERR ${what}; send it in parts [VALUE_TOO_LARGE]`;
 }
 
 /**
