@@ -231,6 +231,26 @@ test('clients keep what they write and delete during an import', async () => {
   deepEqual(await importBesideClient(['--overwrite']), { code: 0, written: 5, same: 0, kept: 0 });
 });
 
+test('a repeated import recognizes the strings that got the default expiry', async (t) => {
+  const entries = [
+    ...['unchanged', 'extended'].map((key) => ({ key, value: 'text' })),
+    { key: 'list', type: 'list', items: ['item'] },
+  ];
+  const inKeyspace = entries.map((entry) => ({ keyspace: 'expiring', ...entry }));
+  await writeFile(path('expiring.jsonl'), JSON.stringify(inKeyspace));
+  const importAgain = async () => {
+    const { code, counts } = (await runImport(path('expiring.jsonl'))).told;
+    return { code, written: counts.written, same: counts.same, kept: counts.kept };
+  };
+  deepEqual(await importAgain(), { code: 0, written: 3, same: 0, kept: 0 });
+  deepEqual(await importAgain(), { code: 0, written: 0, same: 3, kept: 0 });
+  await redis.send('SELECT', 'expiring');
+  t.after(() => redis.send('SELECT', 'default'));
+  await redis.send('EXPIRE', 'extended', 7_200);
+  await redis.send('EXPIRE', 'list', 60);
+  deepEqual(await importAgain(), { code: PARTIAL, written: 0, same: 1, kept: 2 });
+});
+
 test('a user needs no further rights, and loads only what it may write', async () => {
   const list = Array.from({ length: 6_000 }, (_, index) => String(index));
   const entries = [

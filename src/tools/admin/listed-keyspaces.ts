@@ -7,6 +7,8 @@ export interface ListedKeyspace {
   readonly name: string;
   readonly keys: number;
   readonly isActiveActive?: true;
+  /** The default time to live of strings. Nodes of 0.6.0 do not list it. */
+  readonly ttlMs?: number;
 }
 
 /** Lists the keyspaces of the cluster, ordered by number. */
@@ -17,9 +19,20 @@ export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeys
 
 export async function requestKeyspaces(cluster: Pick<Cluster, 'send'>): Promise<ListedKeyspace[]> {
   const reply = await cluster.send({ key: undefined, words: ['KV.KEYSPACES'], isRead: true });
-  const rows = reply as readonly (readonly [number, Buffer | string, number, unknown?])[];
-  return rows.map(([number, name, keys, preset]) => {
-    const listed = { number, name: String(name), keys };
-    return String(preset) === 'active-active' ? { ...listed, isActiveActive: true } : listed;
+  const rows = reply as readonly (readonly [number, Buffer | string, number, ...unknown[]])[];
+  return rows.map(([number, name, keys, ...options]) => {
+    const words = options.map(String);
+    const ttlAt = words.indexOf('ttl');
+    return {
+      number,
+      name: String(name),
+      keys,
+      ...(words.includes('active-active') && { isActiveActive: true }),
+      ...(ttlAt >= 0 && { ttlMs: Number(words[ttlAt + 1]) }),
+    };
   });
+}
+
+export function findListed(listed: readonly ListedKeyspace[] | undefined, nameOrNumber: string) {
+  return listed?.find(({ name, number }) => [name, String(number)].includes(nameOrNumber));
 }

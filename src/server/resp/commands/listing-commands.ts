@@ -1,7 +1,7 @@
 // KV.KEYSPACES and KV.SCAN list the contents of a cluster, for transactions that copy all of it.
 //
 //   KV.KEYSPACES                              → [number, name, keys] of each keyspace, and then
-//                                               `active-active` if it has that preset
+//                                               `preset active-active` and `ttl MS` if it has them
 //   KV.SCAN cursor [COUNT n] [MATCH pattern] [SLOTS from to]
 //                                             → the next cursor and some keys, as SCAN
 //
@@ -47,8 +47,11 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
         return session.account.rights.denial(use) === undefined;
       });
       const listed = allowed.map(async (each): Promise<Reply> => {
-        const row = [databaseOf(each), Buffer.from(each.name), await store.countKeys(each.number)];
-        return each.isActiveActive ? [...row, Buffer.from('active-active')] : row;
+        const keys = await store.countKeys(each.number);
+        const row: Reply[] = [databaseOf(each), Buffer.from(each.name), keys];
+        if (each.isActiveActive) row.push('preset', 'active-active');
+        if (each.ttlMs !== 0) row.push('ttl', each.ttlMs);
+        return row;
       });
       return await Promise.all(listed);
     },

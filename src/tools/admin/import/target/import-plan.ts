@@ -14,7 +14,7 @@ import {
 } from '../../entries/entry.ts';
 import { excerpt, Omissions } from '../../entries/omissions.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
-import type { ListedKeyspace } from '../../listed-keyspaces.ts';
+import { findListed, type ListedKeyspace } from '../../listed-keyspaces.ts';
 import { formatInteger } from '../../progress.ts';
 import { prepareCollection } from './collection-writer.ts';
 import type { ImportTarget } from './import-target.ts';
@@ -86,7 +86,7 @@ export class ImportPlan {
 
   /** Takes the collections out of the plan that their active-active keyspace cannot store. */
   async #excludeUnmergeableKeys({ keys }: SourceContent, target: ImportTarget): Promise<void> {
-    const listed = this.targetKeyspaces ?? (await listIfCountable(target));
+    const listed = this.targetKeyspaces ?? (await target.listIfCountable());
     let visited = 0;
     for (const [keyspace, destination] of this.#destinations) {
       if (!findListed(listed, destination)?.isActiveActive) continue;
@@ -199,19 +199,5 @@ export class ImportPlan {
       const fix = 'Nothing was written. Give each its own keyspace, or remove one of the keys.';
       throw badOption(`${what} of ${content.name}, which all go to keyspace ${name}`, fix);
     }
-  }
-}
-
-function findListed(listed: readonly ListedKeyspace[] | undefined, nameOrNumber: string) {
-  return listed?.find(({ name, number }) => [name, String(number)].includes(nameOrNumber));
-}
-
-/** The list needs the counts of all nodes, which an import does not. The nodes check keys too. */
-async function listIfCountable(target: ImportTarget) {
-  try {
-    return await target.listKeyspaces();
-  } catch (error) {
-    if (hasCode(error, 'NO_ANSWER')) return undefined;
-    throw error;
   }
 }

@@ -71,6 +71,16 @@ export class ImportTarget {
     }
   }
 
+  /** The list needs the counts of all nodes, which an import does not. */
+  async listIfCountable(): Promise<readonly ListedKeyspace[] | undefined> {
+    try {
+      return await this.listKeyspaces();
+    } catch (error) {
+      if (hasCode(error, 'NO_ANSWER')) return undefined;
+      throw error;
+    }
+  }
+
   /** Whether the target lacks the commands of Kvorum. No keyspace needs to be open. */
   async isRedis(): Promise<boolean> {
     try {
