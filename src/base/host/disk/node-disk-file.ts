@@ -218,11 +218,13 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
     });
   }
 
+  /** Closes every handle even if another fails, because collecting an open handle ends Node.js. */
   async close(): Promise<void> {
     try {
-      await this.#openingDirect?.then(() => this.#direct?.close());
-      await this.#openingThrough?.then((through) => through.close());
-      await this.#handle.close();
+      await Promise.all([
+        this.#openingDirect?.then(() => this.#direct?.close()),
+        this.#openingThrough?.then((through) => through.close()),
+      ]).finally(() => this.#handle.close());
     } catch (error) {
       throw diskError(this.name, error);
     }

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmod, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
+import { chmod, type FileHandle, mkdtemp, open, rename, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -37,6 +37,21 @@ test('a durable write that could not open its descriptor may be repeated', () =>
     await file.writeThrough(Buffer.from('batch'), 0);
     equal(String(await file.read(0, 10)), 'batch');
     await file.close();
+  }));
+
+test('a file is closed after a failure to get its size, or to open it for a durable write', (t) =>
+  withDirectory(async (directory) => {
+    const disk = await openNodeDisk(directory);
+    await using sample = await open(directory);
+    const stat = t.mock.method(Object.getPrototypeOf(sample) as FileHandle, 'stat');
+    const file = await disk.create('log');
+    await rm(join(directory, 'log'));
+    await Promise.allSettled([file.writeThrough(Buffer.from('batch'), 0), file.close()]);
+    const fault = Object.assign(new Error('a fault'), { code: 'EIO' });
+    stat.mock.mockImplementationOnce(() => Promise.reject(fault));
+    await rejects(disk.create('table'), { code: 'IO_ERROR' });
+    const descriptors = stat.mock.calls.map((call) => (call.this as FileHandle).fd);
+    deepEqual(descriptors, [-1, -1]);
   }));
 
 test('an unwritable directory is an IO_ERROR that explains the fix', () =>

@@ -163,7 +163,10 @@ class NodeDisk implements Disk {
     return withDiskErrors(name, async () => {
       const path = this.#path(name);
       const handle = await open(path, flags, this.#fileMode);
-      const { size } = await handle.stat();
+      const { size } = await handle.stat().catch(async (error) => {
+        await handle.close();
+        throw error;
+      });
       this.#reads ??= this.#createReads(handle.fd);
       return new NodeDiskFile({ name, path, handle, size, reads: this.#reads });
     });
