@@ -86,6 +86,24 @@ export function sleep(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
   return new Promise((resolve) => void clock.after(ms, resolve));
 }
 
+/**
+ * Starts the work and returns its result, or undefined if it has none after `ms` milliseconds of
+ * `clock`. Work that is late keeps running.
+ */
+export async function waitAtMost<T>(
+  clock: Pick<Clock, 'after'>,
+  ms: number,
+  work: () => T | Promise<T>,
+): Promise<T | undefined> {
+  const timeout = Promise.withResolvers<undefined>();
+  const timer = clock.after(ms, () => timeout.resolve(undefined));
+  try {
+    return await Promise.race([work(), timeout.promise]);
+  } finally {
+    timer.cancel();
+  }
+}
+
 export interface Timer {
   /** Prevents the call of `run`. Idempotent. */
   cancel(): void;

@@ -6,7 +6,7 @@
 
 import { badBytes } from '../../../base/bytes.ts';
 import { type ErrorCode, KvorumError } from '../../../base/errors.ts';
-import { drawId } from '../../../base/host/host.ts';
+import { drawId, waitAtMost } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { json } from '../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../dynamo/protocol/calls/peer-call.ts';
@@ -76,10 +76,8 @@ export class LoadSteps {
   async #respond(request: StepRequest | undefined): Promise<StepResponse> {
     const { clock, requestMs } = this.#link.context;
     if (request === undefined) throw badBytes('a step of a load is empty');
-    const { promise, resolve } = Promise.withResolvers<StepResponse>();
-    const timer = clock.after(requestMs, () => resolve({ isPending: true }));
-    const running = this.#running.get(request.id) ?? this.#start(request);
-    return await Promise.race([running, promise]).finally(() => timer.cancel());
+    const run = () => this.#running.get(request.id) ?? this.#start(request);
+    return (await waitAtMost(clock, requestMs, run)) ?? { isPending: true };
   }
 
   /** The response is kept for as long as the caller may repeat its request. */

@@ -9,7 +9,7 @@
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
-import type { Clock } from '../../../base/host/host.ts';
+import { type Clock, waitAtMost } from '../../../base/host/host.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { hasLiveSibling, mergeObjects } from '../../../dynamo/causality/siblings.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
@@ -258,10 +258,9 @@ async function collectListings(
   return new Map(held);
 }
 
-function isLate(clock: Clock, call: Promise<void>): Promise<boolean> {
-  const { promise, resolve } = Promise.withResolvers<boolean>();
-  const timer = clock.after(HEDGE_MS, () => resolve(true));
-  return Promise.race([promise, call.then(() => false)]).finally(() => timer.cancel());
+async function isLate(clock: Clock, call: Promise<void>): Promise<boolean> {
+  const hasResponded = await waitAtMost(clock, HEDGE_MS, () => call.then(() => true));
+  return !hasResponded;
 }
 
 /**

@@ -3,7 +3,7 @@
 // work, and a long pass has more to lose. All these waits together take about as long as the rest
 // of the pass at most.
 
-import type { Clock } from '../../../base/host/host.ts';
+import { type Clock, waitAtMost } from '../../../base/host/host.ts';
 
 /** The responses of healthy members arrive within about this time of each other. */
 const SHORT_PASS_MS = 2;
@@ -32,10 +32,7 @@ export class Patience {
     const { leftMs } = this;
     if (leftMs <= 0) return;
     const fromMs = this.#clock.monotonicMs();
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = this.#clock.after(leftMs, resolve);
-    await Promise.race([responses, promise]);
-    timer.cancel();
+    await waitAtMost(this.#clock, leftMs, () => responses);
     this.#waitedMs += this.#clock.monotonicMs() - fromMs;
   }
 }

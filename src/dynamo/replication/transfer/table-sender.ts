@@ -4,7 +4,7 @@
 // Nothing here survives a restart: the receiver then orders the table again.
 
 import { KvorumError } from '../../../base/errors.ts';
-import { sleep, type Timer } from '../../../base/host/host.ts';
+import { sleep, type Timer, waitAtMost } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { OutgoingTable } from '../../../parts/storage/table-transfer.ts';
@@ -110,16 +110,12 @@ export class TableSender {
       await sleep(clock, TURN_POLL_MS);
       return PENDING;
     }
-    const timeout = Promise.withResolvers<void>();
-    const timer = clock.after(requestMs, timeout.resolve);
     try {
-      const files = await Promise.race([this.#renew(name).written, timeout.promise]);
+      const files = await waitAtMost(clock, requestMs, () => this.#renew(name).written);
       return files === undefined ? PENDING : { kind: 'transfer-written', ...files };
     } catch (error) {
       // The job of a discarded table fails as if the engine were closed.
       throw this.#tables.has(name) ? error : UNKNOWN_TABLE;
-    } finally {
-      timer.cancel();
     }
   }
 

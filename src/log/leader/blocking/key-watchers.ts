@@ -8,7 +8,7 @@
 // of its queue's first command, and keeps its place until the transactions have ended. The watchers
 // of other nodes therefore do not race for the same element, and the key stays reserved.
 
-import { type Clock, sleep } from '../../../base/host/host.ts';
+import { type Clock, sleep, waitAtMost } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { bisect } from '../../../base/lists/bisect.ts';
 import { LinkedList } from '../../../base/lists/linked-list.ts';
@@ -147,10 +147,7 @@ export class KeyWatchers {
     const idle = places.values().filter(({ command }) => !command.isRunning);
     const chosen = idle.take(count).toArray();
     const runs = (chosen.length > 0 ? chosen : places).map(({ command }) => command.run());
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = this.#dependencies.clock.after(TURN_MS, resolve);
-    await Promise.race([Promise.all(runs), promise]);
-    timer.cancel();
+    await waitAtMost(this.#dependencies.clock, TURN_MS, () => Promise.all(runs));
   }
 }
 

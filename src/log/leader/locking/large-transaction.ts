@@ -14,7 +14,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import { sleep } from '../../../base/host/host.ts';
+import { sleep, waitAtMost } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { provisionalStartOf } from '../../../dynamo/causality/position.ts';
 import type { LockHolder } from '../../commit/lock-table.ts';
@@ -92,12 +92,10 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
   }
 
   /** A run that waits for something that never happens must not keep its locks. */
-  #runUntilDeadline(): Promise<'checked' | BatchFailure> {
+  async #runUntilDeadline(): Promise<'checked' | BatchFailure> {
     const { clock } = this.#leader.context;
-    const late = Promise.withResolvers<BatchFailure>();
     const leftMs = this.proposal.deadlineMs - clock.monotonicMs();
-    const timer = clock.after(leftMs, () => late.resolve('interrupted'));
-    return Promise.race([this.#run(), late.promise]).finally(() => timer.cancel());
+    return (await waitAtMost(clock, leftMs, () => this.#run())) ?? 'interrupted';
   }
 
   async #run(): Promise<'checked' | BatchFailure> {

@@ -6,6 +6,7 @@
 // version afterwards, the entry is as durable as any other.
 
 import { KvorumError } from '../../../base/errors.ts';
+import { waitAtMost } from '../../../base/host/host.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { isSameDot } from '../../../dynamo/causality/dot.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
@@ -100,15 +101,11 @@ export class AbridgedAppends {
 
   async #loadCopy(at: KeyAt): Promise<Buffer | undefined> {
     const { clock, engine } = this.#context;
-    const timeout = Promise.withResolvers<undefined>();
-    const timer = clock.after(READ_MS_MAX, () => timeout.resolve(undefined));
     try {
-      return (await Promise.race([engine.get(at), timeout.promise]))?.value;
+      return (await waitAtMost(clock, READ_MS_MAX, () => engine.get(at)))?.value;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       return undefined;
-    } finally {
-      timer.cancel();
     }
   }
 }

@@ -5,6 +5,7 @@
 // divided by numbers of keys.
 
 import { KvorumError } from '../../../../base/errors.ts';
+import { waitAtMost } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
 import { sumOf } from '../../../../base/lists/sums.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
@@ -87,10 +88,8 @@ export class SlotSizes {
     this.#measuring ??= this.#measure().finally(() => {
       this.#measuring = undefined;
     });
-    const timeout = Promise.withResolvers<void>();
-    const timer = context.clock.after(WAIT_MS, timeout.resolve);
-    await Promise.race([this.#measuring, timeout.promise]);
-    timer.cancel();
+    const measuring = this.#measuring;
+    await waitAtMost(context.clock, WAIT_MS, () => measuring);
   }
 
   async #measure(): Promise<void> {
