@@ -48,7 +48,7 @@ test('a file is closed after a failure to get its size, or to open it for a dura
     await rm(join(directory, 'log'));
     await Promise.allSettled([file.writeThrough(Buffer.from('batch'), 0), file.close()]);
     const fault = Object.assign(new Error('a fault'), { code: 'EIO' });
-    stat.mock.mockImplementationOnce(() => Promise.reject(fault));
+    stat.mock.mockImplementationOnce(() => Promise.reject<never>(fault));
     await rejects(disk.create('table'), { code: 'IO_ERROR' });
     const descriptors = stat.mock.calls.map((call) => (call.this as FileHandle).fd);
     deepEqual(descriptors, [-1, -1]);
