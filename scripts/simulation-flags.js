@@ -15,7 +15,8 @@ export const SIMULATION_FLAGS = [
   '--expose-gc',
   // Later test files of a process need the same functions again.
   '--no-flush-bytecode',
-  // Most functions run too briefly to repay their optimization.
-  '--invocation-count-for-maglev=1000',
+  // The time is spread over thousands of functions. Most repay the fast compiler, few the slow one.
+  '--invocation-count-for-maglev=150',
+  '--minimum-invocations-after-ic-update=150',
   '--invocation-count-for-turbofan=30000',
 ];
