@@ -22,20 +22,31 @@ export class SimBytes {
   /** Returns a copy of `length` bytes from `offset`, or fewer if the file ends earlier. */
   read(offset: number, length: number): Buffer {
     // The copy may live long, so it must not keep a block of the buffer pool alive.
-    const copy = Buffer.alloc(Math.max(0, Math.min(length, this.#length - offset)));
-    for (let done = 0; done < copy.length;) {
+    const copy = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, this.#length - offset)));
+    this.readInto(copy, offset);
+    return copy;
+  }
+
+  /** Fills `into` from `offset`, or less if the file ends earlier. Returns the number of bytes. */
+  readInto(into: Uint8Array, offset: number): number {
+    const length = Math.max(0, Math.min(into.length, this.#length - offset));
+    for (let done = 0; done < length;) {
       const chunk = this.#chunks[Math.floor((offset + done) / CHUNK_BYTES)] ?? EMPTY;
       const start = (offset + done) % CHUNK_BYTES;
-      copy.set(chunk.subarray(start, start + copy.length - done), done);
-      done += CHUNK_BYTES - start;
+      const wanted = Math.min(length - done, CHUNK_BYTES - start);
+      const part = chunk.subarray(start, start + wanted);
+      into.set(part, done);
+      if (part.length < wanted) into.fill(0, done + part.length, done + wanted);
+      done += wanted;
     }
-    return copy;
+    return length;
   }
 
   write(offset: number, bytes: Uint8Array): void {
     for (let done = 0; done < bytes.length;) {
       const start = (offset + done) % CHUNK_BYTES;
-      const part = bytes.subarray(done, done + CHUNK_BYTES - start);
+      const fits = done === 0 && start + bytes.length <= CHUNK_BYTES;
+      const part = fits ? bytes : bytes.subarray(done, done + CHUNK_BYTES - start);
       this.#writeInChunk(Math.floor((offset + done) / CHUNK_BYTES), start, part);
       done += part.length;
     }
@@ -67,8 +78,9 @@ export class SimBytes {
     if (chunk === EMPTY && part.length === CHUNK_BYTES && ZEROS.equals(part)) return;
     const end = start + part.length;
     if (end > chunk.length || !this.#isOwned[index]) {
-      // Most files are tiny, so the first chunk grows gradually.
-      const wanted = index === 0 ? Math.max(chunk.length, 2 * end) : CHUNK_BYTES;
+      // Most files are tiny and written only once, so the first chunk grows gradually.
+      const grown = chunk === EMPTY ? end : Math.max(chunk.length, 2 * end);
+      const wanted = index === 0 ? grown : CHUNK_BYTES;
       const own = new Uint8Array(Math.min(wanted, CHUNK_BYTES));
       own.set(chunk);
       chunk = own;

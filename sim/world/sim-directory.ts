@@ -207,8 +207,7 @@ export class SimDirectory {
     return this.#failingReads.delete(name) || this.#failingReads.delete(ANY_FILE);
   }
 
-  countRead(name: string, bytes: number): void {
-    const kind = name.split('-')[0] as string;
+  countRead(kind: string, bytes: number): void {
     this.#readCounts.set(kind, this.readsOf(kind) + 1);
     this.#readBytes.set(kind, this.bytesReadOf(kind) + bytes);
   }

@@ -149,6 +149,8 @@ interface DiskOfFile {
 
 class SimDiskFile implements DiskFile {
   readonly name: string;
+  /** The start of the name, such as `table` or `values`. */
+  readonly #kind: string;
   readonly #file: SimFile;
   readonly #directory: SimDirectory;
   readonly #process: SimProcess;
@@ -162,6 +164,7 @@ class SimDiskFile implements DiskFile {
 
   constructor(name: string, file: SimFile, { directory, life, queue }: DiskOfFile) {
     this.name = name;
+    this.#kind = name.split('-', 1)[0] as string;
     this.#file = file;
     this.#directory = directory;
     this.#process = life;
@@ -200,7 +203,7 @@ class SimDiskFile implements DiskFile {
       if (this.#directory.fault === 'failing') this.#file.failWrite(write);
       this.#checkChange(() => this.#file.finishWrite(write, 0));
       const growth = Math.max(0, offset + bytes.length - this.#file.length);
-      if (growth > this.#directory.freeBytes()) {
+      if (growth > 0 && !this.#directory.hasRoomFor(growth)) {
         const short = this.#directory.randomShortWriteBytes();
         this.#file.finishWrite(write, bytes.length - growth + short);
         throw failure(this.name, 'ENOSPC');
@@ -212,14 +215,16 @@ class SimDiskFile implements DiskFile {
   }
 
   read(offset: number, length: number, room?: Buffer): Promise<Buffer> {
-    this.#directory.countRead(this.name, length);
+    this.#directory.countRead(this.#kind, length);
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.readMs);
     return this.#perform(delayMs, `read ${length} of ${this.name} at ${offset}`, () => {
       checkFault(this.#directory, this.name, READING);
       if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
-      const bytes = this.#file.read(offset, length);
-      const fits = room !== undefined && bytes.length <= room.length;
-      return fits ? room.subarray(0, bytes.copy(room)) : bytes;
+      const available = Math.max(0, Math.min(length, this.#file.length - offset));
+      if (room === undefined || available > room.length) return this.#file.read(offset, length);
+      const bytes = room.subarray(0, available);
+      this.#file.readInto(bytes, offset);
+      return bytes;
     });
   }
 
@@ -233,8 +238,8 @@ class SimDiskFile implements DiskFile {
     if (this.#isClosed) throw failure(this.name, 'EBADF');
     checkFault(this.#directory, this.name, READING);
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
-    this.#directory.countRead(this.name, into.length);
-    return this.#file.read(offset, into.length).copy(into);
+    this.#directory.countRead(this.#kind, into.length);
+    return this.#file.readInto(into, offset);
   }
 
   readLater(offset: number, length: number, listener: ReadListener): void {

@@ -131,7 +131,14 @@ export class SimEndpoint implements Endpoint {
   }
 }
 
+/** Each frame looks up its nodes in several maps, which would have to hash a new string. */
+const nodesByAddress = new Map<Address, string>();
+
 /** Returns the host part of an address. Node names never contain brackets. */
 export function nodeOf(address: Address): string {
+  return nodesByAddress.getOrInsertComputed(address, cutOffPort);
+}
+
+function cutOffPort(address: Address): string {
   return address.slice(0, address.lastIndexOf(':'));
 }

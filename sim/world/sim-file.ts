@@ -68,6 +68,13 @@ export class SimFile {
     return this.#bitFlips.applyTo(this.#live.read(offset, length), offset);
   }
 
+  /** Like read(), but into the caller's buffer. Returns the number of bytes. */
+  readInto(into: Buffer, offset: number): number {
+    const length = this.#live.readInto(into, offset);
+    if (this.isCorrupt) this.#bitFlips.applyTo(into.subarray(0, length), offset);
+    return length;
+  }
+
   beginAppend(bytes: Buffer): Append {
     const append: Append = { kind: 'append', offset: undefined, bytes, isPending: true };
     this.#changes.push(append);
