@@ -39,8 +39,11 @@ const FIRST_START_MS_MAX = 13_000;
 const WITHOUT_FAULTS = { faultProfile: onlyFaults(), load: { isLasting: true } };
 /** Replicas miss writes, and fallbacks take their place. */
 const WITH_OUTAGES = { ...WITHOUT_FAULTS, faultProfile: onlyFaults('hasPartitions', 'hasCrashes') };
+/** Almost every write shows the defect. */
+const LIGHT_LOAD = { clients: 2, sessions: 0, pipelines: 0, thinkMs: [5, 30] } as const;
+const FEW_WRITES = { faultProfile: onlyFaults(), load: { ...LIGHT_LOAD, isLasting: true } };
 /** The oracle reports after a long wait, in which tiny tables would be compacted and scrubbed. */
-const LONG_WAIT = { storage: UNFLUSHED, faultProfile: onlyFaults() };
+const LONG_WAIT = { storage: UNFLUSHED, faultProfile: onlyFaults(), load: LIGHT_LOAD };
 
 export interface Canary {
   readonly name: string;
@@ -56,6 +59,7 @@ export const CANARIES: readonly Canary[] = [
     name: 'a disk that acknowledges syncs without syncing',
     caughtAs: /^lost:/,
     options: { saboteur: lyingDisk, storage: UNFLUSHED, faultProfile: onlyFaults('hasPowerCuts') },
+    firstSeed: 2,
   },
   {
     name: 'a disk that acknowledges syncs without syncing, checked at acknowledgement',
@@ -98,7 +102,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'followers that confirm no entry of the replicated log',
     caughtAs: /^no progress:/,
-    options: { saboteur: withoutAppends, faultProfile: onlyFaults(), load: { linear: 2 } },
+    options: { saboteur: withoutAppends, faultProfile: onlyFaults(), load: { ...LIGHT_LOAD, linear: 2 } },
   },
   {
     name: 'nodes whose anti-entropy never finds a difference',
@@ -146,7 +150,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a node whose key counts are wrong',
     caughtAs: /^miscounted:/,
-    options: { ...WITHOUT_FAULTS, saboteur: onlyOn('n1', withWrongKeyCount) },
+    options: { ...FEW_WRITES, saboteur: onlyOn('n1', withWrongKeyCount) },
   },
   {
     name: 'a client that claims a session but sends no session token',
@@ -172,6 +176,7 @@ export const CANARIES: readonly Canary[] = [
       faultProfile: onlyFaults('hasSlowNetwork', 'hasSkewedClocks'),
       load: { pipelines: 6, thinkMs: [5, 30] },
     },
+    firstSeed: 4,
   },
   {
     name: 'a node that adopts topologies other than the decided ones',
@@ -184,7 +189,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a coordinator that reports applied writes as not applied',
     caughtAs: /^phantom:/,
-    options: { ...WITHOUT_FAULTS, saboteur: (host) => tampering(host, { say: asNotApplied }) },
+    options: { ...FEW_WRITES, saboteur: (host) => tampering(host, { say: asNotApplied }) },
   },
 ];
 

@@ -11,6 +11,8 @@ import { runWorkers } from './worker-pool.ts';
 
 /** The canaries of the Redis runs and the tree runs show their defects after a few commands. */
 const CANARY_FAULTS_MS = 500;
+/** Those of the serial runs need a race or a fault. */
+const SERIAL_CANARY_FAULTS_MS = 3_000;
 
 export interface HuntOptions {
   readonly recorded?: Killer | undefined;
@@ -79,7 +81,13 @@ export function workerRequestFor(mutant: Mutant): WorkerRequest {
   const { faultProfile, isShort, isRedis, isSerial, isTrees, isReadingReplicas, load, nodes } =
     mutant;
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
-  const faultsMs = mutant.oracle === undefined ? undefined : CANARY_FAULTS_MS;
+  const faultsMs = chooseFaultsMs(mutant);
   const { hasLeases } = mutant;
   return { scenario, faultsMs, hasLeases, isShort, isRedis, isSerial, isTrees, isReadingReplicas };
+}
+
+/** Only the runs of canaries are shortened. The defects of leases show too rarely for that. */
+function chooseFaultsMs({ hasLeases, isSerial, oracle }: Mutant): number | undefined {
+  if (oracle === undefined || hasLeases) return undefined;
+  return isSerial ? SERIAL_CANARY_FAULTS_MS : CANARY_FAULTS_MS;
 }

@@ -208,6 +208,7 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
   };
   const findings: string[] = [];
   const stopIfDetected = () => {
+    history.violations.push(...cluster.topologyHistory.violations.splice(0));
     const found = history.violations.find((violation) => options.stopsAt?.test(violation));
     if (found !== undefined) throw new Error(`it was stopped at "${found}"`);
   };

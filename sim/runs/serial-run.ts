@@ -65,7 +65,13 @@ export interface SerialRunOptions extends Pick<ScenarioOptions, 'faultProfile' |
   readonly hasLeases?: boolean | undefined;
 }
 
-export async function runSerial(seed: number, options: SerialRunOptions = {}): Promise<Report> {
+export interface TimedRunOptions extends SerialRunOptions {
+  /** The time for which faults are injected. */
+  readonly faultsMs?: number | undefined;
+}
+
+export async function runSerial(seed: number, options: TimedRunOptions = {}): Promise<Report> {
+  const { faultsMs = FAULTS_MS } = options;
   const { hasLeases = false, isReadingReplicas = hasLeases, isSpread = false } = options;
   const coverage = new Coverage();
   let replicaReads = 0;
@@ -127,13 +133,13 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
       await world.settle(Promise.all(workloads.map((each) => each.prepare())));
     faults.start();
     if (isSpread && !hasLeases) aimAtCommits(world, faults);
-    const endMs = world.nowMs + FAULTS_MS;
+    const endMs = world.nowMs + faultsMs;
     const isFinished = () => world.nowMs >= endMs;
     const running = Promise.all([
       ...workloads.map((each) => each.run(isFinished)),
       findHolder && aimAtHolder(cluster, faults, { findHolder, isFinished }),
       sampleDisks(cluster, serial, isFinished),
-      world.sleep(FAULTS_MS).then(() => faults.stop()),
+      world.sleep(faultsMs).then(() => faults.stop()),
     ]);
     await world.settle(running);
     const nodes = { world, cluster, history, names: cluster.names };

@@ -22,7 +22,7 @@ import { SimWorld } from '../world/sim-host.ts';
 import { Coverage } from './coverage.ts';
 import { waitForRecovery } from './recovery.ts';
 import type { Report } from './scenario.ts';
-import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from './serial-run.ts';
+import { EXCLUDED, type TimedRunOptions, waitUntilRebuilt } from './serial-run.ts';
 import {
   decideFirstTopology,
   findLeftovers,
@@ -41,12 +41,7 @@ export const SMALL_STORAGE: EngineOptions = {
   sealedMax: 6,
 };
 
-interface TreeRunOptions extends SerialRunOptions {
-  /** The time for which faults are injected. */
-  readonly faultsMs?: number | undefined;
-}
-
-export async function runTrees(seed: number, options: TreeRunOptions = {}): Promise<Report> {
+export async function runTrees(seed: number, options: TimedRunOptions = {}): Promise<Report> {
   const { faultsMs = FAULTS_MS, isSpread = false } = options;
   const coverage = new Coverage();
   const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });

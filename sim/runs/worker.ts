@@ -36,7 +36,7 @@ export interface WorkerRequest {
   readonly dataCenters?: DataCenterChoices;
   /** Selects the runs of active-active/active-active-run.ts. */
   readonly activeActive?: ActiveActiveChoices | undefined;
-  /** Overrides the time for which a Redis run or a tree run injects faults. */
+  /** Overrides the time for which a Redis, serial or tree run injects faults. */
   readonly faultsMs?: number | undefined;
   /** See SerialRunOptions. */
   readonly isSpread?: boolean | undefined;
@@ -70,7 +70,7 @@ async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findin
   }
   if (workerRequest.isSerial) {
     const { runSerial } = await import('./serial-run.ts');
-    const options = { ...workerRequest.scenario, hasLeases, isReadingReplicas, isSpread };
+    const options = { ...workerRequest.scenario, faultsMs, hasLeases, isReadingReplicas, isSpread };
     return (seed) => runSerial(seed, options);
   }
   if (workerRequest.isFeed) {

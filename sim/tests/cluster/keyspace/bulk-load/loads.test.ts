@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
 import {
   BATCH_KEYS_MAX,
   BatchWriter,
@@ -44,7 +45,10 @@ for (const { name, number: keyspace } of [...KEYSPACES, LINEAR]) {
     equal(s.countLogLines('table loaded'), 6);
     const disk = await s.readDisk('n1');
     equal(disk.objects.size, KEYS.length);
-    for (const other of ['n2', 'n3']) deepEqual(await s.readDisk(other), disk);
+    // deepEqual() would take ten seconds to describe the difference that a canary causes.
+    for (const other of ['n2', 'n3']) {
+      ok(isDeepStrictEqual(await s.readDisk(other), disk), `the disks of ${other} and n1 differ`);
+    }
     await s.end();
     equal(await s.send('n2', 'DBSIZE'), KEYS.length);
     await s.expect(KEYS, 'n3');
@@ -54,7 +58,8 @@ for (const { name, number: keyspace } of [...KEYSPACES, LINEAR]) {
     equal(await s.send('n3', 'GET', 'k1'), 'v1+');
     for (const { key } of KEYS) equal(await s.send('n2', 'DEL', key), 1);
     await s.world.runFor(5_000);
-    deepEqual(await s.readDisk('n3'), { objects: new Map(), pages: new Map() });
+    const { objects, pages } = await s.readDisk('n3');
+    deepEqual({ objects: [...objects.keys()], pages: pages.size }, { objects: [], pages: 0 });
   });
 }
 
