@@ -10,9 +10,12 @@ import { ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-export const DISK_BYTES = 4_000_000;
-/** The default share of the disk. */
-export const RESERVE_BYTES = DISK_BYTES / 20;
+/** A smaller reserve would have no room for the manifest and the tables of a merge. */
+export const RESERVE_BYTES = 200_000;
+/** A test takes longer with more data, but a move that does not fit needs about this much. */
+export const DISK_BYTES = 13 * RESERVE_BYTES;
+/** A disk of which the reserve is the default share. */
+export const LARGE_DISK_BYTES = 20 * RESERVE_BYTES;
 
 /** The files have the proportions of a real disk, although these sizes are below the defaults. */
 export const STORAGE: EngineOptions = {
@@ -37,8 +40,10 @@ export interface DiskScenarioOptions extends RedisClusterOptions {
   readonly seed?: number;
   readonly nodes?: number;
   readonly kind?: DataKind;
-  /** The disks that are not of the usual size. */
-  readonly diskBytes?: Readonly<Record<string, number>>;
+  /** The size of the disks; `DISK_BYTES` by default. */
+  readonly diskBytes?: number;
+  /** The sizes of the disks that differ from the others. */
+  readonly otherDiskBytes?: Readonly<Record<string, number>>;
 }
 
 const WRITERS = 4;
@@ -58,23 +63,26 @@ export class DiskScenario {
   /** The first words of the errors that writes have got. */
   readonly errors = new Set<string>();
   readonly #kind: (typeof KINDS)[DataKind];
+  readonly #diskBytes: number;
   #keyCount = 0;
 
-  private constructor(cluster: RedisCluster, kind: DataKind) {
+  private constructor(cluster: RedisCluster, kind: DataKind, diskBytes: number) {
+    this.#diskBytes = diskBytes;
     this.world = cluster.world;
     this.cluster = cluster;
     this.#kind = KINDS[kind];
   }
 
   static async begin(options: DiskScenarioOptions = {}): Promise<DiskScenario> {
-    const { diskBytes, kind = 'small values', nodes = 3, seed = 1 } = options;
+    const { kind = 'small values', nodes = 3, seed = 1 } = options;
+    const { diskBytes = DISK_BYTES, otherDiskBytes } = options;
     const world = new SimWorld(seed);
     for (let number = 1; number <= NODES_MAX; number++) {
-      world.node(`n${number}`).directory.setCapacity(diskBytes?.[`n${number}`] ?? DISK_BYTES);
+      world.node(`n${number}`).directory.setCapacity(otherDiskBytes?.[`n${number}`] ?? diskBytes);
     }
     const pace = { antiEntropyMs: 10_000, purgePauseMs: 10_000, balancesLeaders: true };
     const all = { storage: STORAGE, ...pace, ...options };
-    return new DiskScenario(await RedisCluster.started(world, nodes, all), kind);
+    return new DiskScenario(await RedisCluster.started(world, nodes, all), kind, diskBytes);
   }
 
   node(name: string): Node {
@@ -144,9 +152,9 @@ export class DiskScenario {
     return reply;
   }
 
-  /** Writes until the named node holds this share of a usual disk in live data. */
+  /** Writes until the named node holds this share of the disks' size in live data. */
   async fillTo(share: number, name = 'n1'): Promise<void> {
-    while (this.countLiveBytes(name) < share * DISK_BYTES) {
+    while (this.countLiveBytes(name) < share * this.#diskBytes) {
       for (let round = 0; round < 5; round++) await this.write();
     }
     await this.world.runFor(FULL_FOR_MS);

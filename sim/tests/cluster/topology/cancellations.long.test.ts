@@ -53,7 +53,7 @@ const CHANGES = {
 async function beginChange(change: Change, stage: number, options: DiskScenarioOptions = {}) {
   const scenario = await DiskScenario.begin({ nodes: change.nodes, purgePauseMs: 500, ...options });
   const { cluster, world } = scenario;
-  await scenario.fillTo(0.06);
+  await scenario.fillTo(0.09);
   await change.begin(scenario);
   await world.runUntil(() => cluster.topology.placement.moving?.stages.includes(stage) === true);
   return scenario;

@@ -17,6 +17,7 @@ import {
   DISK_BYTES,
   DiskScenario,
   type DiskScenarioOptions,
+  LARGE_DISK_BYTES,
   RESERVE_BYTES,
 } from '../../../scenarios/test-disk-scenario.ts';
 
@@ -30,10 +31,10 @@ async function join(scenario: DiskScenario, name: string): Promise<void> {
 }
 
 /** Lets one of four nodes leave, whose data the three others have no room for. */
-async function beginOversizedLeave(options: DiskScenarioOptions = {}): Promise<DiskScenario> {
+async function beginOversizedLeave(options: DiskScenarioOptions = {}, share = 0.69) {
   const scenario = await DiskScenario.begin({ nodes: 4, kind: 'large values', ...options });
   const { cluster, world } = scenario;
-  await scenario.fillTo(0.72);
+  await scenario.fillTo(share);
   const leaving = { membership: 'leaving' } as const;
   await world.settle(cluster.change((now) => withChangedMember(now, cluster.idOf('n4'), leaving)));
   await scenario.untilMoving();
@@ -46,7 +47,8 @@ function countReceivedKeys(scenario: DiskScenario, name: string): number {
 
 for (const kind of DATA_KINDS) {
   test(`a new node cures three disks that are full of ${kind}`, async () => {
-    const scenario = await DiskScenario.begin({ kind, moveBytesPerSecond: 300_000 });
+    const options = { kind, diskBytes: LARGE_DISK_BYTES, moveBytesPerSecond: 300_000 };
+    const scenario = await DiskScenario.begin(options);
     await scenario.fillUp(2);
     await join(scenario, 'n4');
     deepEqual(await watchMove(scenario), CURED);
@@ -56,10 +58,11 @@ for (const kind of DATA_KINDS) {
   });
 
   test(`a new node cures one disk that is full of ${kind}, and has missed writes`, async () => {
-    const scenario = await DiskScenario.begin({ kind, diskBytes: { n1: 0.6 * DISK_BYTES } });
+    const smallBytes = 0.63 * DISK_BYTES;
+    const scenario = await DiskScenario.begin({ kind, otherDiskBytes: { n1: smallBytes } });
     await scenario.fillUp(1);
     await scenario.fillTo(0.57);
-    ok(scenario.countLiveBytes('n1') > 0.6 * DISK_BYTES - RESERVE_BYTES);
+    ok(scenario.countLiveBytes('n1') > smallBytes - RESERVE_BYTES);
     await join(scenario, 'n4');
     const { violations, fits } = await watchMove(scenario);
     deepEqual({ violations, fits }, { violations: [], fits: true });
@@ -68,7 +71,8 @@ for (const kind of DATA_KINDS) {
 }
 
 test('a new node cures six full disks', async () => {
-  const scenario = await DiskScenario.begin({ nodes: 6, kind: 'large values' });
+  const diskBytes = LARGE_DISK_BYTES / 2;
+  const scenario = await DiskScenario.begin({ nodes: 6, kind: 'large values', diskBytes });
   await scenario.fillUp(5);
   await join(scenario, 'n7');
   deepEqual((await watchMove(scenario)).violations, []);
@@ -77,7 +81,7 @@ test('a new node cures six full disks', async () => {
 
 test('little data moves to a disk with less than twice its reserve free', async () => {
   const scenario = await DiskScenario.begin();
-  await scenario.fillTo(0.01);
+  await scenario.fillTo(0.015);
   scenario.leaveFree('n4', 1.9 * RESERVE_BYTES);
   await join(scenario, 'n4');
   const { violations, fits } = await watchMove(scenario);
@@ -86,7 +90,7 @@ test('little data moves to a disk with less than twice its reserve free', async 
 
 test('a join ends although the old nodes that gain slots stay short of space', async () => {
   const scenario = await DiskScenario.begin({ nodes: 4 });
-  await scenario.fillTo(0.25);
+  await scenario.fillTo(0.38);
   for (const name of scenario.cluster.names) scenario.leaveFree(name, 0.7 * RESERVE_BYTES);
   await scenario.world.runFor(3_000);
   await join(scenario, 'n5');
@@ -181,7 +185,7 @@ test('the oracle detects nodes that take the space of clients', async () => {
   const saboteur = replaceOnDisks((disk) => ({
     space: async () => ({ ...(await disk.space()), freeBytes: DISK_BYTES }),
   }));
-  const { violations } = await watchMove(await beginOversizedLeave({ saboteur }));
+  const { violations } = await watchMove(await beginOversizedLeave({ saboteur }, 0.75));
   match(violations.join(), /writes were refused during the move/);
 });
 

@@ -10,6 +10,7 @@ import {
   DATA_KINDS,
   DISK_BYTES,
   DiskScenario,
+  LARGE_DISK_BYTES,
   RESERVE_BYTES,
 } from '../../../scenarios/test-disk-scenario.ts';
 
@@ -43,7 +44,7 @@ for (const kind of DATA_KINDS) {
 
 for (const kind of ['small values', 'large values'] as const) {
   test(`a leave takes the space of overwritten ${kind} while clients write`, async () => {
-    const scenario = await DiskScenario.begin({ nodes: 4, kind });
+    const scenario = await DiskScenario.begin({ nodes: 4, kind, diskBytes: LARGE_DISK_BYTES });
     await scenario.fillTo(0.4);
     await scenario.change(Math.round(scenario.values.size / 4));
     await scenario.world.runFor(2_000);
@@ -77,7 +78,7 @@ test('a plan does not count on the dead data that stays', async () => {
 for (const kind of ['collections', 'large values'] as const) {
   test(`N is raised and lowered again with ${kind}`, async () => {
     const scenario = await DiskScenario.begin({ nodes: 4, kind });
-    await scenario.fillTo(0.25);
+    await scenario.fillTo(0.3);
     await scenario.setCopies(4);
     await expectMove(scenario, { fits: true });
     await scenario.setCopies(3, { isConfirmed: true });
@@ -86,7 +87,7 @@ for (const kind of ['collections', 'large values'] as const) {
 
   test(`a keyspace of ${kind} is gathered and spread again`, async () => {
     const scenario = await DiskScenario.begin({ nodes: 5, kind });
-    await scenario.fillTo(0.2);
+    await scenario.fillTo(0.3);
     await setPartition(scenario, 'none');
     await expectMove(scenario, { fits: true });
     await setPartition(scenario, 'slots');
@@ -102,7 +103,7 @@ const OVERSIZED_CHANGES = {
 for (const [name, request] of Object.entries(OVERSIZED_CHANGES)) {
   test(`${name} without room is refused, pauses if forced, and is cancelled`, async () => {
     const scenario = await DiskScenario.begin({ nodes: 4, kind: 'large values' });
-    await scenario.fillTo(0.76);
+    await scenario.fillTo(0.72);
     await rejects(request(scenario, {}), LACKS_ROOM);
     await request(scenario, { isConfirmed: true });
     await expectMove(scenario, { fits: false });

@@ -9,12 +9,12 @@ import {
   Ballast,
 } from '../../../../src/parts/storage/files/ballast.ts';
 import { SpaceWatch } from '../../../../src/parts/storage/space-watch.ts';
-import { type DataKind, DiskScenario, STORAGE } from '../../../scenarios/test-disk-scenario.ts';
+import { type DataKind, DiskScenario, LARGE_DISK_BYTES, STORAGE } from '../../../scenarios/test-disk-scenario.ts';
 import { SimWorld } from '../../../world/sim-host.ts';
 
 async function fillAtOnce(kind: DataKind, liveShare: number): Promise<DiskScenario> {
   const storage = { ...STORAGE, ballastBytes: BALLAST_BYTES };
-  const scenario = await DiskScenario.begin({ kind, storage });
+  const scenario = await DiskScenario.begin({ kind, storage, diskBytes: LARGE_DISK_BYTES });
   await scenario.fillTo(liveShare);
   // Compaction comes to rest, so that it frees no space afterwards.
   await scenario.world.runFor(30_000);
