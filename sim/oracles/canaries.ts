@@ -102,7 +102,11 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'followers that confirm no entry of the replicated log',
     caughtAs: /^no progress:/,
-    options: { saboteur: withoutAppends, faultProfile: onlyFaults(), load: { ...LIGHT_LOAD, linear: 2 } },
+    options: {
+      saboteur: withoutAppends,
+      faultProfile: onlyFaults(),
+      load: { ...LIGHT_LOAD, linear: 2 },
+    },
   },
   {
     name: 'nodes whose anti-entropy never finds a difference',

@@ -9,7 +9,12 @@ import {
   Ballast,
 } from '../../../../src/parts/storage/files/ballast.ts';
 import { SpaceWatch } from '../../../../src/parts/storage/space-watch.ts';
-import { type DataKind, DiskScenario, LARGE_DISK_BYTES, STORAGE } from '../../../scenarios/test-disk-scenario.ts';
+import {
+  type DataKind,
+  DiskScenario,
+  LARGE_DISK_BYTES,
+  STORAGE,
+} from '../../../scenarios/test-disk-scenario.ts';
 import { SimWorld } from '../../../world/sim-host.ts';
 
 async function fillAtOnce(kind: DataKind, liveShare: number): Promise<DiskScenario> {
