@@ -58,8 +58,9 @@ for (const kind of DATA_KINDS) {
   });
 
   test(`a new node cures one disk that is full of ${kind}, and has missed writes`, async () => {
-    const smallBytes = 0.63 * DISK_BYTES;
-    const scenario = await DiskScenario.begin({ kind, otherDiskBytes: { n1: smallBytes } });
+    const smallBytes = 0.6 * LARGE_DISK_BYTES;
+    const options = { kind, diskBytes: LARGE_DISK_BYTES, otherDiskBytes: { n1: smallBytes } };
+    const scenario = await DiskScenario.begin(options);
     await scenario.fillUp(1);
     await scenario.fillTo(0.57);
     ok(scenario.countLiveBytes('n1') > smallBytes - RESERVE_BYTES);
