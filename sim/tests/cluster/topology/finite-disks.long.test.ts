@@ -31,10 +31,11 @@ async function join(scenario: DiskScenario, name: string): Promise<void> {
 }
 
 /** Lets one of four nodes leave, whose data the three others have no room for. */
-async function beginOversizedLeave(options: DiskScenarioOptions = {}, share = 0.69) {
-  const scenario = await DiskScenario.begin({ nodes: 4, kind: 'large values', ...options });
+async function beginOversizedLeave(options: DiskScenarioOptions = {}): Promise<DiskScenario> {
+  const setup = { nodes: 4, kind: 'large values', diskBytes: LARGE_DISK_BYTES } as const;
+  const scenario = await DiskScenario.begin({ ...setup, ...options });
   const { cluster, world } = scenario;
-  await scenario.fillTo(share);
+  await scenario.fillTo(0.72);
   const leaving = { membership: 'leaving' } as const;
   await world.settle(cluster.change((now) => withChangedMember(now, cluster.idOf('n4'), leaving)));
   await scenario.untilMoving();
@@ -72,7 +73,7 @@ for (const kind of DATA_KINDS) {
 }
 
 test('a new node cures six full disks', async () => {
-  const diskBytes = LARGE_DISK_BYTES / 2;
+  const diskBytes = LARGE_DISK_BYTES;
   const scenario = await DiskScenario.begin({ nodes: 6, kind: 'large values', diskBytes });
   await scenario.fillUp(5);
   await join(scenario, 'n7');
@@ -115,7 +116,7 @@ for (const [how, options] of Object.entries({ 'as tables': {}, 'key by key': KEY
     const scenario = await beginOversizedLeave(options);
     deepEqual(await watchMove(scenario), PAUSED);
     for (const name of scenario.cluster.names) {
-      scenario.cluster.machineOf(name).directory.setCapacity(1.5 * DISK_BYTES);
+      scenario.cluster.machineOf(name).directory.setCapacity(1.5 * LARGE_DISK_BYTES);
     }
     deepEqual((await watchMove(scenario)).violations, []);
     deepEqual(scenario.listPausedNodes(), []);
@@ -184,9 +185,9 @@ function replaceOnDisks(create: (disk: Disk, name: string) => Partial<Disk>): Sa
 
 test('the oracle detects nodes that take the space of clients', async () => {
   const saboteur = replaceOnDisks((disk) => ({
-    space: async () => ({ ...(await disk.space()), freeBytes: DISK_BYTES }),
+    space: async () => ({ ...(await disk.space()), freeBytes: LARGE_DISK_BYTES }),
   }));
-  const { violations } = await watchMove(await beginOversizedLeave({ saboteur }, 0.75));
+  const { violations } = await watchMove(await beginOversizedLeave({ saboteur }));
   match(violations.join(), /writes were refused during the move/);
 });
 
