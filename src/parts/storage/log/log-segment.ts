@@ -154,8 +154,7 @@ async function copyFile(disk: Disk, name: string, size: number): Promise<void> {
     }
     await to.sync();
   } finally {
-    await from.close();
-    await to.close();
+    await from.close().finally(() => to.close());
   }
 }
 
