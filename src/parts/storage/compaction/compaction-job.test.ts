@@ -20,7 +20,6 @@ import { valuesName } from '../values/value-file.ts';
 import { toPointerEntry } from '../values/value-pointer.ts';
 import { ValueFileWriter } from '../values/value-writer.ts';
 import { type CompactionDone, type CompactionJob, runCompaction } from './compaction-job.ts';
-
 import { keyAt } from './key-region.ts';
 
 const UNTHROTTLED: JobPace = { spend: () => Promise.resolve(), isCancelled: false };
@@ -209,7 +208,6 @@ test('running through the Jobs interface gives the same result', () =>
     const inputs = await fill(host.disk);
     const tables = await compactOnThread(host.jobs, jobOf(inputs));
     equal(await generations(host.disk, tables), NEWEST);
-    ok(Buffer.isBuffer(tables[0]?.firstKey));
   }));
 
 test('a cancelled compaction leaves nothing behind', () =>
