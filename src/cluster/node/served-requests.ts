@@ -141,6 +141,8 @@ class Outcomes {
     const writeRequirement = findRequirement(keyspace, 'W', view);
     const needed = majority(keyspace.n);
     for (const list of layout.listsOf(keyspace)) {
+      // Only primaries count for reads: a fallback has only what was written since it took over,
+      // and cannot tell whether older data exists.
       const alive = list.primaries.filter((member) => view.isAlive(member));
       const hasWriteQuorum =
         writeRequirement !== undefined && isMetBy(writeRequirement, alive, view);
@@ -194,11 +196,6 @@ function extentOf(served: readonly boolean[]): Extent {
   if (!served.includes(false)) return 'all';
   return served.includes(true) ? 'some' : 'none';
 }
-
-/**
- * Whether enough primaries are alive. Only primaries count for reads: a fallback has only what was
- * written since it took over, and cannot tell whether older data exists.
- */
 
 /**
  * Whether a write can succeed, counted as the coordinator does: at least one copy must be on a
