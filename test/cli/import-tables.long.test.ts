@@ -231,7 +231,7 @@ test('clients keep what they write and delete during an import', async () => {
   deepEqual(await importBesideClient(['--overwrite']), { code: 0, written: 5, same: 0, kept: 0 });
 });
 
-test('a repeated import recognizes the strings that got the default expiry', async (t) => {
+test('a repeated import and a check accept the default expiry of strings', async (t) => {
   const entries = [
     ...['unchanged', 'extended'].map((key) => ({ key, value: 'text' })),
     { key: 'list', type: 'list', items: ['item'] },
@@ -242,13 +242,20 @@ test('a repeated import recognizes the strings that got the default expiry', asy
     const { code, counts } = (await runImport(path('expiring.jsonl'))).told;
     return { code, written: counts.written, same: counts.same, kept: counts.kept };
   };
+  const check = () => runKvorum(['import', path('expiring.jsonl'), '--check', '--url', first.url]);
   deepEqual(await importAgain(), { code: 0, written: 3, same: 0, kept: 0 });
   deepEqual(await importAgain(), { code: 0, written: 0, same: 3, kept: 0 });
+  equal((await check()).code, 0);
   await redis.send('SELECT', 'expiring');
   t.after(() => redis.send('SELECT', 'default'));
   await redis.send('EXPIRE', 'extended', 7_200);
   await redis.send('EXPIRE', 'list', 60);
   deepEqual(await importAgain(), { code: PARTIAL, written: 0, same: 1, kept: 2 });
+  const { code, stdout } = await check();
+  deepEqual(
+    [code, stdout.match(/unchanged|extended|list/g)?.sort()],
+    [PARTIAL, ['extended', 'list']],
+  );
 });
 
 test('a user needs no further rights, and loads only what it may write', async () => {

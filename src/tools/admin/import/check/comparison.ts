@@ -24,6 +24,7 @@ import {
 import type { SourceContent } from '../../entries/source-content.ts';
 import { stagedParts } from '../../entries/staged-collections.ts';
 import { trueExpiryOf } from '../follow/expiry-schedule.ts';
+import { DefaultExpiries } from '../target/default-expiries.ts';
 import type { ImportTarget } from '../target/import-target.ts';
 
 export type Difference = 'missing' | 'surplus' | 'type' | 'value' | 'expiry' | 'unsupported';
@@ -41,12 +42,14 @@ const RELATIVE_EXPIRY_TOLERANCE_MS = 1_000;
 
 export class Comparison {
   readonly #target: ImportTarget;
+  readonly #defaults: DefaultExpiries;
   readonly #toTrueExpiry: (storedMs: number) => number;
   readonly #budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
 
   /** Postponed expiries count as differences, unless an importer is going to restore them. */
   constructor(target: ImportTarget, { isFollowed }: { readonly isFollowed: boolean }) {
     this.#target = target;
+    this.#defaults = new DefaultExpiries(target);
     this.#toTrueExpiry = isFollowed ? trueExpiryOf : Number;
   }
 
@@ -76,7 +79,9 @@ export class Comparison {
     if (difference !== undefined) return type === 'none' ? 'missing' : difference;
     const toleranceMs = content.hasRelativeExpiries ? RELATIVE_EXPIRY_TOLERANCE_MS : 0;
     const hasSameExpiry = type === 'none' || Math.abs(actualMs - wanted.expiresAt) <= toleranceMs;
-    return hasSameExpiry ? undefined : 'expiry';
+    if (hasSameExpiry) return undefined;
+    const getsDefault = 'value' in wanted && wanted.expiresAt === 0;
+    return getsDefault && (await this.#defaults.explainExpiryOf(compared)) ? undefined : 'expiry';
   }
 
   async #compareCollection(send: Send, content: SourceContent, staged: StagedCollection) {

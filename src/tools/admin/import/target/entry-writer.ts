@@ -13,9 +13,9 @@ import type { RespValue } from '../../../client/reply-parser.ts';
 import type { Send } from '../../entries/collection-reader.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from '../../entries/entry.ts';
 import { excerpt } from '../../entries/omissions.ts';
-import { findListed, type ListedKeyspace } from '../../listed-keyspaces.ts';
 import { retryIfIndeterminate } from '../../retry.ts';
 import { hasSameContent, type ReadyCollection, writeCollection } from './collection-writer.ts';
+import { DefaultExpiries } from './default-expiries.ts';
 import type { ImportTarget } from './import-target.ts';
 import { TargetFeatures } from './target-features.ts';
 
@@ -69,9 +69,9 @@ export interface WriterOptions {
 export class EntryWriter {
   readonly #target: ImportTarget;
   readonly #features: TargetFeatures;
+  readonly #defaults: DefaultExpiries;
   readonly #overwrites: boolean;
   readonly #allowsLoss: boolean;
-  #keyspaces: Promise<readonly ListedKeyspace[] | undefined> | undefined;
   #inFlight = 0;
   #bytes = 0;
   #failure: { readonly error: unknown } | undefined;
@@ -80,6 +80,7 @@ export class EntryWriter {
   constructor(target: ImportTarget, { overwrites, allowsLoss }: WriterOptions) {
     this.#target = target;
     this.#features = new TargetFeatures(target);
+    this.#defaults = new DefaultExpiries(target);
     this.#overwrites = overwrites;
     this.#allowsLoss = allowsLoss;
   }
@@ -198,16 +199,7 @@ export class EntryWriter {
   async #hasExpiry(entry: Entry | ReadyCollection, wanted: number): Promise<boolean> {
     const expiresAt = Number(await this.#send(entry, ['PEXPIRETIME', entry.key], { isRead: true }));
     if (Math.abs(Math.max(0, expiresAt) - wanted) <= EXPIRY_TOLERANCE_MS) return true;
-    return wanted === 0 && 'values' in entry && (await this.#mayHaveDefaultExpiry(entry));
-  }
-
-  /** Whether an earlier write of this string, which has no expiry, explains its time to live. */
-  async #mayHaveDefaultExpiry(entry: Entry): Promise<boolean> {
-    this.#keyspaces ??= this.#target.listIfCountable();
-    const defaultMs = findListed(await this.#keyspaces, entry.keyspace)?.ttlMs;
-    if (defaultMs === undefined) return false;
-    const ttlMs = Number(await this.#send(entry, ['PTTL', entry.key], { isRead: true }));
-    return ttlMs <= defaultMs + EXPIRY_TOLERANCE_MS;
+    return wanted === 0 && 'values' in entry && (await this.#defaults.explainExpiryOf(entry));
   }
 
   async #storeOne(entry: Entry, moved: MovedValue): Promise<Outcome> {
