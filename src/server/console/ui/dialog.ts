@@ -37,7 +37,9 @@ export function Overlays(): Child {
   setDialog = setShown;
   setToast = setLatestToast;
   useEffect(() => {
-    const timer = setTimeout(() => setLatestToast(undefined), TOAST_MS);
+    // Effects run after the paint, so the timer may fire when a newer toast is already shown.
+    const hide = () => setLatestToast((latest) => (latest === toast ? undefined : latest));
+    const timer = setTimeout(hide, TOAST_MS);
     return () => clearTimeout(timer);
   }, [toast]);
   const message = toast && div({ class: 'toast' }, icon('ok'), toast.text);
