@@ -5,7 +5,7 @@
 //
 // Source: `metadata.version` of Kafka (KIP-778).
 
-export const OWN_RELEASE = 7;
+export const OWN_RELEASE = 8;
 
 /** What users notice to be off until OWN_RELEASE is recorded. */
 export const NEW_FEATURES =
