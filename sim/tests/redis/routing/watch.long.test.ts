@@ -1,8 +1,15 @@
-// WATCH, GET and EXEC as a compare-and-set, while a logged write is only in its leader's copy.
+// WATCH and EXEC as a compare-and-set.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
+import {
+  ACTIVE_ACTIVE,
+  DEFAULT_KEYSPACE,
+  SIBLINGS_KEYSPACE,
+} from '../../../../src/dynamo/protocol/keyspace.ts';
 import { loseRequests } from '../../../cluster/led-group.ts';
+import { PageScenario } from '../../../scenarios/test-page-scenario.ts';
 import { PartitionScenario } from '../../../scenarios/test-partition-scenario.ts';
 
 test('a GET never returns an older value than the WATCH before it has seen', async () => {
@@ -35,4 +42,35 @@ test('a GET never returns an older value than the WATCH before it has seen', asy
   await scenario.send(client, 'SET', 'k', `${value}d`);
   const isCommitted = (await scenario.send(client, 'EXEC')) !== null;
   equal(String(await scenario.send(client, 'GET', 'k')), isCommitted ? 'abcd' : 'abc');
+});
+
+const CREATING_AND_DELETING = [
+  ['SET k 1', 'DEL k'],
+  ['RPUSH k 1', 'LPOP k'],
+  ['HSET k field 1', 'HDEL k field'],
+  ['SET k 1', 'PEXPIRE k 0'],
+  ['SET k 1', 'RENAME k other'],
+  ['SET k 1', 'DEL k', 'MSET {a} 1 {b} 1 {c} 1 {d} 1'],
+];
+
+test('WATCH notices a key that one transaction creates and deletes', async () => {
+  const keyspaces = [
+    DEFAULT_KEYSPACE,
+    SIBLINGS_KEYSPACE,
+    { ...DEFAULT_KEYSPACE, name: 'locks', number: 2 as KeyspaceNumber, isLinearizable: true },
+    { ...DEFAULT_KEYSPACE, name: 'active', number: 3 as KeyspaceNumber, ...ACTIVE_ACTIVE },
+  ];
+  const scenario = await PageScenario.begin(6, { keyspaces });
+  for (const { name } of keyspaces) {
+    for (const [index, lines] of CREATING_AND_DELETING.entries()) {
+      const key = `k${index}`;
+      const commands = lines.map((line) => line.replace(' k', ` ${key}`).split(' '));
+      const watcher = scenario.cluster.connect('n2');
+      const send = (line: string) => scenario.world.settle(watcher.send(...line.split(' ')));
+      for (const line of [`SELECT ${name}`, `WATCH ${key}`, 'MULTI', 'SET result 1'])
+        await send(line);
+      await scenario.sendAll('n1', [['SELECT', name], ['MULTI'], ...commands, ['EXEC']]);
+      equal(await send('EXEC'), null, `${lines} in ${name}`);
+    }
+  }
 });
