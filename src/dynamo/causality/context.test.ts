@@ -9,7 +9,12 @@ import {
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import { decodeContext, encodeContext, rejectFutureIncarnations } from './context.ts';
+import {
+  decodeClientContext,
+  decodeContext,
+  encodeContext,
+  rejectFutureIncarnations,
+} from './context.ts';
 import { actorOf } from './dot.ts';
 import { CUT_ACTOR, EMPTY_VECTOR, type VersionVector } from './version-vector.ts';
 
@@ -34,6 +39,14 @@ test('a context survives an encode/decode round trip', async () => {
     }),
   );
   assert.deepEqual(decodeContext(encodeContext(EMPTY_VECTOR, KEYSPACE), KEYSPACE), EMPTY_VECTOR);
+});
+
+test('a context keeps its number of values, and the first format stands for one value', () => {
+  for (const valueCount of [0, 1, 2, 200]) {
+    const text = encodeContext(VECTOR, KEYSPACE, valueCount);
+    assert.deepEqual(decodeClientContext(text, KEYSPACE), { context: VECTOR, valueCount });
+    assert.equal(Buffer.from(text, 'base64url')[0], valueCount === 1 ? 1 : 2);
+  }
 });
 
 const INVALID_CONTEXTS = [
@@ -81,8 +94,8 @@ test('any client input decodes to a vector or throws BAD_CONTEXT', async () => {
 });
 
 test('malformed bytes with a valid checksum decode to a vector or throw BAD_CONTEXT', async () => {
-  const samples = [VECTOR, EMPTY_VECTOR, writers(20)].map((vector) =>
-    Buffer.from(encodeContext(vector, KEYSPACE), 'base64url'),
+  const samples = [VECTOR, EMPTY_VECTOR, writers(20)].map((vector, valueCount) =>
+    Buffer.from(encodeContext(vector, KEYSPACE, valueCount), 'base64url'),
   );
   const property = fc.property(mutants(samples), (bytes) => {
     const text = withFixedChecksum(bytes).toString('base64url');

@@ -2,6 +2,10 @@
 // that the next write sends back (HTTP header X-Kvorum-Context).
 //
 //   base64url of   u8 format, 1 · u8 keyspace · vector (vector-format.ts) · u32 crc32 of these
+//             or   u8 format, 2 · u8 keyspace · varint values · vector · u32 crc32 of these
+//
+// An expiry does not change the vector, so a context also says how many values its client has seen.
+// Format 1 stands for one value.
 //
 // Clients may truncate, quote, mix up or store these strings, and a write with a wrong context
 // silently replaces siblings that its writer has not read. The checksum and the keyspace number
@@ -17,7 +21,8 @@ import { LOG } from './position.ts';
 import { readVector, writeVector } from './vector-format.ts';
 import { CUT_ACTOR, type VersionVector } from './version-vector.ts';
 
-const FORMAT = 1;
+const ONE_VALUE_FORMAT = 1;
+const COUNT_FORMAT = 2;
 const CRC_BYTES = 4;
 // A node that started while its clock was years ahead keeps that incarnation number, so its
 // contexts must be accepted. An incarnation further ahead than this limit can only be forged. It
@@ -33,24 +38,40 @@ const TEXT_LENGTH_MAX = 8_192;
 const scratch = new ByteWriter(64);
 
 /** Encodes a context for clients. `vector` may already have been serialized by writeVector(). */
-export function encodeContext(vector: VersionVector | ByteSpan, keyspace: KeyspaceNumber): string {
+export function encodeContext(
+  vector: VersionVector | ByteSpan,
+  keyspace: KeyspaceNumber,
+  valueCount = 1,
+): string {
   const w = scratch;
   w.clear();
-  w.u8(FORMAT);
+  w.u8(valueCount === 1 ? ONE_VALUE_FORMAT : COUNT_FORMAT);
   w.u8(keyspace);
+  if (valueCount !== 1) w.varint(valueCount);
   if (vector instanceof ByteSpan) w.advanceTo(vector.copyTo(w.reserve(vector.length), w.length));
   else writeVector(w, vector);
   w.u32(crc32(w.view()));
   return w.view().toString('base64url');
 }
 
-/** Throws BAD_CONTEXT if encodeContext did not create the text, or did so for another keyspace. */
+/** What a client has seen of a key. */
+export interface ClientContext {
+  readonly context: VersionVector;
+  readonly valueCount: number;
+}
+
+/** Returns the vector of a context. Throws like decodeClientContext(). */
 export function decodeContext(text: string, keyspace: KeyspaceNumber): VersionVector {
+  return decodeClientContext(text, keyspace).context;
+}
+
+/** Throws BAD_CONTEXT if encodeContext did not create the text, or did so for another keyspace. */
+export function decodeClientContext(text: string, keyspace: KeyspaceNumber): ClientContext {
   const bytes = decodeAndVerify(text);
   const r = new ByteReader(bytes);
   const format = r.u8();
-  if (format !== FORMAT)
-    throw badContext(`has format version ${format}, but this node supports version ${FORMAT}`);
+  if (format !== ONE_VALUE_FORMAT && format !== COUNT_FORMAT)
+    throw badContext(`has format version ${format}, which this node does not support`);
   const origin = r.u8();
   if (origin !== keyspace) {
     throw badContext(
@@ -58,9 +79,10 @@ export function decodeContext(text: string, keyspace: KeyspaceNumber): VersionVe
     );
   }
   try {
-    const vector = readVector(r);
+    const valueCount = format === COUNT_FORMAT ? r.varint() : 1;
+    const context = readVector(r);
     r.end();
-    return vector;
+    return { context, valueCount };
   } catch (error) {
     if (hasCode(error, 'BAD_BYTES'))
       throw badContext('does not contain a valid version vector', error);

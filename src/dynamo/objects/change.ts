@@ -6,7 +6,7 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Effect, ElementChanges } from '../../base/write-effect.ts';
 import { type Edit, type EditName, evaluateEdit } from '../../parts/datatypes/strings/edit.ts';
 import { isSeen } from '../causality/counter.ts';
-import { newestLive } from '../causality/siblings.ts';
+import { liveSiblings, newestLive } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
 import type { WriteOrder } from '../causality/successor.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../causality/version-vector.ts';
@@ -78,10 +78,12 @@ export function usesPreviousValue({ change, returnPrevious }: WriteRequest): boo
 }
 
 function isConditionMet(
-  { before, condition, context, returnPrevious, replacesAnyType }: WriteRequest,
+  request: WriteRequest,
   known: StoredObject,
   previous: LiveValue | undefined,
+  nowMs: number,
 ): boolean {
+  const { before, condition, context, returnPrevious, replacesAnyType } = request;
   if (previous?.isCollection && returnPrevious && !replacesAnyType) return false;
   if (before !== undefined && hasSiblingAfter(known, before)) return false;
   switch (condition) {
@@ -92,8 +94,18 @@ function isConditionMet(
     case 'present':
       return previous !== undefined;
     case 'unchanged':
-      return context === undefined ? known.siblings.length === 0 : isUnchanged(known, context);
+      if (context === undefined) return known.siblings.length === 0;
+      return isUnchanged(known, context) && !hasExpiredSinceRead(known, request, nowMs);
   }
+}
+
+/** A copy that lacks the writes which the writer has seen can have fewer values for that reason. */
+function hasExpiredSinceRead(
+  known: StoredObject,
+  { context = EMPTY_VECTOR, valueCount = 0 }: WriteRequest,
+  nowMs: number,
+): boolean {
+  return liveSiblings(known, nowMs).length < valueCount && descends(known.context, context);
 }
 
 function hasSiblingAfter({ siblings }: StoredObject, time: number): boolean {
@@ -124,7 +136,7 @@ export function decideOnStaleCopy(
   const { change, condition, context } = request;
   const isMiss = decision.kind === 'condition-failed' && decision.previous === undefined;
   if (!isMiss || change.kind !== 'delete' || condition !== undefined) return decision;
-  if (!isConditionMet(request, known, undefined)) return decision;
+  if (!isConditionMet(request, known, undefined, nowMs)) return decision;
   const seen = context ?? known.context;
   // In a keyspace that keeps siblings, a tombstone replaces only the siblings that its context
   // covers.
@@ -162,7 +174,8 @@ export function decide(
   nowMs: number,
 ): Decision {
   const previous = newestLive(known, nowMs);
-  if (!isConditionMet(request, known, previous)) return { kind: 'condition-failed', previous };
+  if (!isConditionMet(request, known, previous, nowMs))
+    return { kind: 'condition-failed', previous };
 
   const seen = request.context ?? known.context;
   const { change } = request;

@@ -117,6 +117,12 @@ export interface WriteRequest {
    */
   readonly context?: VersionVector;
   /**
+   * With the condition `unchanged`: how many live values the writer has seen. The condition fails
+   * if fewer are left, which the context cannot show, because an expiry is not a write. Set it
+   * through usableValueCount().
+   */
+  readonly valueCount?: number | undefined;
+  /**
    * Whether to return the old value (SET … GET). The request then fails like an unmet condition if
    * the key holds a collection, unless `replacesAnyType` is set.
    */
@@ -138,6 +144,23 @@ export interface WriteRequest {
   readonly stream?: CommandStream | undefined;
 }
 
+/** The first release whose writes and contexts have a number of values. */
+const VALUE_COUNT_RELEASE = 8;
+
+/** Returns `valueCount`, or undefined while some members could not decode it. */
+export function usableValueCount(
+  cluster: { hasRelease(release: number): boolean },
+  valueCount: number | undefined,
+): number | undefined {
+  return cluster.hasRelease(VALUE_COUNT_RELEASE) ? valueCount : undefined;
+}
+
+/** Returns the number of live siblings that a read has found, before any merge function. */
+export function countValues(read: Exclude<GetOutcome, NoResponse>): number {
+  if (read.kind === 'missing') return 0;
+  return read.merge?.kind === 'merged' ? read.merge.siblingsCount : read.values.length;
+}
+
 /** A write on its way to the node that gives it a time or a log position. */
 export interface IssuedWrite extends WriteRequest {
   readonly issuer: Issuer;
@@ -145,7 +168,8 @@ export interface IssuedWrite extends WriteRequest {
 
 /**
  * `absent`: only if the key has no live value (NX). `present`: only if it has one (XX).
- * `unchanged`: only if `context` covers every sibling of the key, tombstones included.
+ * `unchanged`: only if `context` covers every sibling of the key, tombstones included, and none of
+ * the writer's `valueCount` values has expired.
  */
 export type Condition = 'absent' | 'present' | 'unchanged';
 

@@ -198,6 +198,15 @@ test('the HTTP API', async (t) => {
     equal(gone.status, 412);
   });
 
+  await t.test('If-Match fails after the key has expired', async () => {
+    const path = 'default/keys/lease';
+    const tag = (await api.put(`${path}?ttl=1`, 'ann')).headers.get('etag') ?? '';
+    await until('the key has expired', async () => (await api.request(path)).status === 404);
+    equal((await api.put(path, 'ann', { 'if-match': tag })).status, 412);
+    const absent = (await api.request(path)).headers.get('etag') ?? '';
+    equal((await api.put(path, 'bob', { 'if-match': absent })).status, 204);
+  });
+
   await t.test("conditional and range reads follow the standard's precedence", async () => {
     const path = 'default/keys/parts';
     // Any content type is accepted, even an invalid one.

@@ -603,7 +603,7 @@ const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
 const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
 
 /**
- *   write   u8 keyspace │ bytes key │ u8 condition │ u8 1 or 2 to return the previous value
+ *   write   u8 keyspace │ bytes key │ u8 condition │ u8 options │ their varints
  *           │ level W │ text home │ varint `before`, or 0 │ u8 present + vector context │ change
  *   change  0 put: expiry │ bytes value;  1 delete;  2 expire: varint expiry;
  *           3 edit: u8 name │ varint count │ bytes word*
@@ -612,16 +612,22 @@ const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
 /** The log sends the cutoff with its command instead (log-commands.ts). */
 type EncodedWrite = WriteRequest & Partial<Pick<Issuer, 'cutoff'>>;
 
-/** This bit of the options announces a cutoff. The lower bits say which old value is returned. */
+/** The lowest bits of the options say which old value is returned. */
+const RETURN_MODE_BITS = 3;
+/** Each of these bits announces a varint, which follows the options in this order. */
 const HAS_CUTOFF = 4;
+const HAS_VALUE_COUNT = 8;
 
 export function writeWriteRequest(w: ByteWriter, request: EncodedWrite): void {
   w.u8(request.keyspace);
   w.bytes(request.key);
   w.u8(CONDITIONS.indexOf(request.condition));
   const mode = request.returnPrevious ? (request.replacesAnyType ? 2 : 1) : 0;
-  w.u8(request.cutoff === undefined ? mode : mode | HAS_CUTOFF);
-  if (request.cutoff !== undefined) w.varint(request.cutoff);
+  const { cutoff, valueCount } = request;
+  const cutoffBit = cutoff === undefined ? 0 : HAS_CUTOFF;
+  w.u8(mode | cutoffBit | (valueCount === undefined ? 0 : HAS_VALUE_COUNT));
+  if (cutoff !== undefined) w.varint(cutoff);
+  if (valueCount !== undefined) w.varint(valueCount);
   writeLevel(w, request.w);
   w.text(request.home ?? '');
   w.varint(request.before ?? 0);
@@ -656,13 +662,14 @@ export function readWriteRequest(r: ByteReader): EncodedWrite {
 
 function readWriteOptions(
   r: ByteReader,
-): Pick<EncodedWrite, 'returnPrevious' | 'replacesAnyType' | 'cutoff'> {
+): Pick<EncodedWrite, 'returnPrevious' | 'replacesAnyType' | 'cutoff' | 'valueCount'> {
   const byte = r.u8();
-  const mode = byte & ~HAS_CUTOFF;
+  const mode = byte & RETURN_MODE_BITS;
   return {
     returnPrevious: mode === 1 || mode === 2,
     ...(mode === 2 && { replacesAnyType: true }),
-    ...(byte !== mode && { cutoff: r.varint() }),
+    ...((byte & HAS_CUTOFF) !== 0 && { cutoff: r.varint() }),
+    ...((byte & HAS_VALUE_COUNT) !== 0 && { valueCount: r.varint() }),
   };
 }
 

@@ -367,6 +367,7 @@ export class Coordinator {
       write: async (each) => this.write({ ...each, stream: undefined }),
       isPastDeadline: () => this.#context.clock.monotonicMs() >= deadlineMs,
       nowMs: () => this.#context.view.wallMs(),
+      hasRelease: (release) => this.#context.view.hasRelease(release),
     });
   }
 

@@ -46,6 +46,7 @@ function oneKey(): KeyAccess & { readonly value: () => string | undefined } {
     isPastDeadline: () => false,
     keyspace: DEFAULT_KEYSPACE,
     nowMs: () => 1,
+    hasRelease: () => true,
     value: () => liveSiblings(object, 1)[0]?.value.toString(),
   };
 }

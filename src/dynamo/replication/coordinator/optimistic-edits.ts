@@ -6,13 +6,21 @@ import type { Edit } from '../../../parts/datatypes/strings/edit.ts';
 import { resolveEdit } from '../../objects/change.ts';
 import { mergeFailed } from '../../objects/merged-values.ts';
 import { consistentReadLevel, type Keyspace } from '../../protocol/keyspace.ts';
-import type { GetOutcome, GetRequest, IssuedWrite, WriteOutcome } from '../../protocol/request.ts';
+import {
+  countValues,
+  type GetOutcome,
+  type GetRequest,
+  type IssuedWrite,
+  usableValueCount,
+  type WriteOutcome,
+} from '../../protocol/request.ts';
 
 export interface KeyAccess {
   readonly keyspace: Keyspace;
   readonly get: (request: GetRequest) => Promise<GetOutcome>;
   readonly write: (request: IssuedWrite) => Promise<WriteOutcome>;
   readonly nowMs: () => number;
+  readonly hasRelease: (release: number) => boolean;
   readonly isPastDeadline: () => boolean;
 }
 
@@ -33,9 +41,9 @@ export async function editOptimistically(
     const previous = isFound ? read.values[0] : undefined;
     const change = resolveEdit(access.keyspace, edit, previous, access.nowMs());
     if (change === undefined) return { kind: 'condition-failed', previous };
-    const { context } = read;
-    const condition = 'unchanged';
-    const request: IssuedWrite = { keyspace, key, change, issuer, condition, context, home, w };
+    const valueCount = usableValueCount(access, countValues(read));
+    const unchanged = { condition: 'unchanged', context: read.context, valueCount } as const;
+    const request: IssuedWrite = { keyspace, key, change, issuer, home, w, ...unchanged };
     const outcome = await access.write(request);
     if (outcome.kind === 'ok') return { ...outcome, previous };
     if (outcome.kind !== 'condition-failed') return outcome;

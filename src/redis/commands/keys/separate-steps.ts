@@ -13,7 +13,13 @@ import { hasExpired } from '../../../base/expiry.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../../dynamo/protocol/keyspace.ts';
-import type { Change, LiveValue, Receipt } from '../../../dynamo/protocol/request.ts';
+import {
+  type Change,
+  countValues,
+  type LiveValue,
+  type Receipt,
+  usableValueCount,
+} from '../../../dynamo/protocol/request.ts';
 import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { stringOf, writtenCount } from '../access/outcome-replies.ts';
@@ -231,6 +237,7 @@ export async function combineInSteps(call: Call, combine: (old: Buffer) => Chang
     const outcome = await keys.write(target, change, {
       condition: 'unchanged',
       context: read.context,
+      valueCount: usableValueCount(node.servers, countValues(read)),
     });
     if (isFailedWrite(outcome)) return writeFailedReply(outcome);
     if (outcome.kind === 'ok') return change.kind === 'put' ? change.value.length : 0;

@@ -23,8 +23,8 @@ test('the context and condition of a write are parsed from its headers', () => {
   const cases = [
     [{}, nothing],
     [{ 'x-kvorum-context': TEXT }, { context: VECTOR, condition: undefined }],
-    [{ 'if-match': `"${TEXT}"` }, { context: VECTOR, condition: 'unchanged' }],
-    [{ 'if-match': `W/"${TEXT}"` }, { context: VECTOR, condition: 'unchanged' }],
+    [{ 'if-match': `"${TEXT}"` }, { context: VECTOR, condition: 'unchanged', valueCount: 1 }],
+    [{ 'if-match': `W/"${TEXT}"` }, { context: VECTOR, condition: 'unchanged', valueCount: 1 }],
     [{ 'if-match': '*' }, { context: undefined, condition: 'present' }],
     [{ 'if-none-match': '*' }, { context: undefined, condition: 'absent' }],
   ] as const;
@@ -74,7 +74,7 @@ test('a truncated, invented or foreign-keyspace context is BAD_CONTEXT', () => {
 });
 
 test('read conditions depend only on the entity tag', () => {
-  const tag = tagOf(VECTOR, DEFAULT_KEYSPACE);
+  const tag = tagOf(TEXT);
   equal(tag, `"${TEXT}"`);
   const other = '"other"';
   const cases = [

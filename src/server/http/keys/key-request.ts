@@ -2,14 +2,14 @@
 // condition of a write.
 //
 //   X-Kvorum-Context: c         replaces what c covers; other values become siblings
-//   If-Match: "c"               the same, but fails with 412 if anything else was written since
+//   If-Match: "c"               the same, but fails with 412 after any other write or an expiry
 //   If-Match: *                 writes only if there is a value
 //   If-None-Match: *            writes only if there is none
 //
 // A read accepts the last three as well: see readCondition. An entity tag is the response's context
 // in quotes, because two responses with the same context are equal.
 
-import { decodeContext, encodeContext } from '../../../dynamo/causality/context.ts';
+import { decodeClientContext, decodeContext } from '../../../dynamo/causality/context.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { ConsistencyLevel } from '../../../dynamo/protocol/consistency-level.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
@@ -30,6 +30,7 @@ export type KeyHeaders = Readonly<Record<string, string | string[] | undefined>>
 export interface WriteGuard {
   readonly context: VersionVector | undefined;
   readonly condition: Condition | undefined;
+  readonly valueCount?: number;
 }
 
 const BASE64URL = /^[A-Za-z0-9_-]*$/;
@@ -82,15 +83,15 @@ export function parseWriteGuard(headers: KeyHeaders, { number }: Keyspace): Writ
   }
   if (match === '*') return { context: undefined, condition: 'present' };
   if (match !== undefined) {
-    return { context: decodeContext(contextOfTag(match), number), condition: 'unchanged' };
+    return { ...decodeClientContext(contextOfTag(match), number), condition: 'unchanged' };
   }
   if (noneMatch === undefined) return { context: undefined, condition: undefined };
   if (noneMatch === '*') return { context: undefined, condition: 'absent' };
   throw badRequest('a write supports only If-None-Match: *', 'Send If-Match with the entity tag.');
 }
 
-export function tagOf(context: VersionVector, { number }: Keyspace): string {
-  return `"${encodeContext(context, number)}"`;
+export function tagOf(context: string): string {
+  return `"${context}"`;
 }
 
 /**

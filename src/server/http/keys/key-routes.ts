@@ -13,14 +13,14 @@ import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import type { Store } from '../../../cluster/node/store.ts';
-import { encodeContext } from '../../../dynamo/causality/context.ts';
-import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
-import type {
-  Change,
-  LiveValue,
-  MergeReport,
-  Receipt,
-  WriteOutcome,
+import {
+  type Change,
+  countValues,
+  type LiveValue,
+  type MergeReport,
+  type Receipt,
+  usableValueCount,
+  type WriteOutcome,
 } from '../../../dynamo/protocol/request.ts';
 import {
   getBatched,
@@ -33,6 +33,7 @@ import { DEFAULT_RESP_LIMITS } from '../../../redis/sessions/limits.ts';
 import { ExplanationResponse, SiblingsResponse } from '../../api/keys.ts';
 import { text } from '../../api/schema.ts';
 import { dataCenterCounts } from '../../reports/explanation-text.ts';
+import { formatContext } from '../../resp/client-contexts.ts';
 import { issuerOf } from '../abandoned-requests.ts';
 import {
   badRequest,
@@ -186,7 +187,9 @@ async function read(call: KeyCall<{ r?: string }>): Promise<FastifyReply> {
   store.limits.touch(at.keyspace.number, { bytes: at.key, from: 0, length: at.key.length });
   const outcome = await getBatched(store, { keyspace: at.keyspace.number, key: at.key, r, after });
   if (outcome.kind === 'no-answer') throw readFailed(outcome);
-  const tag = setContextHeaders(reply, at, outcome.context);
+  const version = { context: outcome.context, valueCount: countValues(outcome) };
+  const context = formatContext(store, at.keyspace.number, version);
+  const tag = setContextHeaders(reply, context);
   // Only a response with siblings depends on Accept, but caches need the header on every
   // response.
   reply.header('vary', 'accept');
@@ -203,7 +206,6 @@ async function read(call: KeyCall<{ r?: string }>): Promise<FastifyReply> {
   const bytes = values.reduce((sum, { value }) => sum + value.length, 0);
   shared.memory.reserve(reply, bytes);
   if (others.length > 0) {
-    const context = encodeContext(outcome.context, at.keyspace.number);
     return sendPieces(reply.code(300), siblings(request, values, context), shared);
   }
   if (only.expiresAt !== 0) reply.header('x-kvorum-expires', String(only.expiresAt));
@@ -253,12 +255,13 @@ async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<Fas
   const { events } = server;
   const at = parseKeyAddress(call);
   const seen = parseWriteGuard(request.headers, at.keyspace);
+  const valueCount = usableValueCount(store.servers, seen.valueCount);
   const w = parseLevelParameter('w', query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
   const issuer = issuerOf(request, view);
   const run = (refusal?: Error) => {
     if (refusal !== undefined) throw refusal;
-    const written = { ...keyed, change, w, issuer, ...seen };
+    const written = { ...keyed, change, w, issuer, ...seen, valueCount };
     return events.isOn ? writeWithEvents({ server, store }, written) : writeBatched(store, written);
   };
   const outcome = await (change.kind === 'put'
@@ -266,7 +269,8 @@ async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<Fas
     : run());
   if (outcome.kind !== 'ok') throw failure(outcome, change);
   if (events.isOn) publishWrite(events, { ...keyed, change }, outcome);
-  setContextHeaders(reply, at, outcome.context);
+  const version = { context: outcome.context, valueCount: change.kind === 'delete' ? 0 : 1 };
+  setContextHeaders(reply, formatContext(store, keyed.keyspace, version));
   reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt));
   return reply.send();
 }
@@ -305,9 +309,9 @@ function parseKeyAddress({ keyspace, params, query }: KeyCall): KeyAddress {
 }
 
 /** Sets the context headers and returns the entity tag. */
-function setContextHeaders(reply: FastifyReply, at: KeyAddress, context: VersionVector): string {
-  const tag = tagOf(context, at.keyspace);
-  reply.header('x-kvorum-context', tag.slice(1, -1)).header('etag', tag);
+function setContextHeaders(reply: FastifyReply, context: string): string {
+  const tag = tagOf(context);
+  reply.header('x-kvorum-context', context).header('etag', tag);
   return tag;
 }
 

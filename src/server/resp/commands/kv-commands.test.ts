@@ -68,7 +68,8 @@ describe('KV.GET, KV.PUT, KV.DEL', () => {
       epoch: 1,
       ...dataCenters,
     };
-    assert.deepEqual(await run('kv.get a'), { values: [], expiries: [], ...receipt });
+    const withoutValue = { ...receipt, context: 'AgAAAItNF5c' };
+    assert.deepEqual(await run('kv.get a'), { values: [], expiries: [], ...withoutValue });
     assert.deepEqual(await run('kv.put a 1'), { applied: 1, ...receipt });
     assert.deepEqual(await run('KV.PUT a 2 if ABSENT'), { applied: 0 });
     await client.run('KV.PUT b 2 ttl 50');
@@ -76,7 +77,7 @@ describe('KV.GET, KV.PUT, KV.DEL', () => {
     assert.deepEqual(await run('KV.GET b R 1'), { values: ['2'], expiries, ...receipt });
     await client.run('KV.PUT c 3 PXAT 4102444800123');
     assert.deepEqual((await run('KV.GET c')).expiries, [4_102_444_800_123]);
-    assert.deepEqual(await run('KV.DEL a'), { applied: 1, ...receipt });
+    assert.deepEqual(await run('KV.DEL a'), { applied: 1, ...withoutValue });
     assert.deepEqual(await run('KV.DEL a'), { applied: 0 });
   });
 });

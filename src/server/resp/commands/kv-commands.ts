@@ -9,7 +9,7 @@
 // - R and W: a number of replicas, or one, quorum, local-quorum, each-quorum, all.
 // - AFTER: the result must be at least as new as context c. Sessions use it.
 // - Instead of TTL, KV.PUT accepts PXAT with a Unix time in milliseconds.
-// - IF: `absent`, `present`, or `unchanged` since the context was read.
+// - IF: `absent`, `present`, or `unchanged` since the context was read. An expiry is a change.
 //
 // In a keyspace with a merge function, KV.GET returns the merged value and the number of siblings
 // (merged-from). If the merge failed, it returns all siblings and the reason (merge-failed).
@@ -19,20 +19,22 @@ import { printable } from '../../../base/byte-text.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { Store } from '../../../cluster/node/store.ts';
-import { decodeContext, encodeContext } from '../../../dynamo/causality/context.ts';
+import { decodeClientContext } from '../../../dynamo/causality/context.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { ConsistencyLevel } from '../../../dynamo/protocol/consistency-level.ts';
 import {
   describeValidLevels,
   parseConsistencyLevel,
 } from '../../../dynamo/protocol/quorum-requirement.ts';
-import type {
-  Change,
-  Condition,
-  GetOutcome,
-  MergeReport,
-  Receipt,
-  WriteOutcome,
+import {
+  type Change,
+  type Condition,
+  countValues,
+  type GetOutcome,
+  type MergeReport,
+  type Receipt,
+  usableValueCount,
+  type WriteOutcome,
 } from '../../../dynamo/protocol/request.ts';
 import { holdsCollection, KeyAccess } from '../../../redis/commands/access/key-access.ts';
 import { hasWord } from '../../../redis/commands/arguments.ts';
@@ -49,6 +51,7 @@ import { map, type Reply } from '../../../redis/commands/replies/reply.ts';
 import type { Order, RowTraits } from '../../../redis/commands/traits.ts';
 import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
 import { dataCenterCounts, formatExplanation } from '../../reports/explanation-text.ts';
+import { formatContext } from '../client-contexts.ts';
 
 /** These commands need the dots of writes, which a transaction does not have before its commit. */
 const VERSIONED: RowTraits = {
@@ -140,9 +143,16 @@ export const KV_COMMANDS = serverCommands('kvorum', [
 async function write(call: ClientCall, change: Change, options: KvOptions): Promise<Reply> {
   const { keyspace } = call.session;
   const { context, condition, level: w } = options;
-  const access = new KeyAccess(call);
-  const outcome = await access.write(call.args[1] as Buffer, change, { context, condition, w });
-  return writeReply(call.store, keyspace, outcome);
+  const count = condition === 'unchanged' ? options.valueCount : undefined;
+  const valueCount = usableValueCount(call.store.servers, count);
+  const key = call.args[1] as Buffer;
+  const outcome = await new KeyAccess(call).write(key, change, {
+    context,
+    condition,
+    valueCount,
+    w,
+  });
+  return writeReply(call.store, keyspace, outcome, change.kind);
 }
 
 /** Builds the reply to KV.GET. */
@@ -151,23 +161,30 @@ export function readReply(store: Store, keyspace: KeyspaceNumber, outcome: GetOu
   if (holdsCollection(outcome)) return WRONG_TYPE;
   const values =
     outcome.kind === 'found' ? outcome.values.filter((each) => !each.isCollection) : [];
+  const version = { context: outcome.context, valueCount: countValues(outcome) };
   return map([
     ['values', values.map(({ value }) => value)],
     ['expiries', values.map(({ expiresAt }) => expiresAt)],
-    ['context', encodeContext(outcome.context, keyspace)],
+    ['context', formatContext(store, keyspace, version)],
     ...receiptFields(store, outcome.receipt),
     ...mergeFields(outcome.kind === 'found' ? outcome.merge : undefined),
   ]);
 }
 
 /** Builds the reply to KV.PUT and KV.DEL. */
-export function writeReply(store: Store, keyspace: KeyspaceNumber, outcome: WriteOutcome): Reply {
+export function writeReply(
+  store: Store,
+  keyspace: KeyspaceNumber,
+  outcome: WriteOutcome,
+  change: Change['kind'],
+): Reply {
   if (isFailedWrite(outcome)) return writeFailedReply(outcome);
   // The condition did not hold, or there was no value to delete.
   if (outcome.kind === 'condition-failed') return map([['applied', 0]]);
+  const version = { context: outcome.context, valueCount: change === 'delete' ? 0 : 1 };
   return map([
     ['applied', 1],
-    ['context', encodeContext(outcome.context, keyspace)],
+    ['context', formatContext(store, keyspace, version)],
     ...receiptFields(store, outcome.receipt),
   ]);
 }
@@ -196,7 +213,8 @@ type KvOption = 'R' | 'W' | 'TTL' | 'PXAT' | 'CONTEXT' | 'IF' | 'AFTER';
 
 interface KvOptions {
   readonly level: ConsistencyLevel | undefined;
-  readonly context: VersionVector | undefined;
+  readonly context?: VersionVector;
+  readonly valueCount?: number;
   readonly condition: Condition | undefined;
   readonly expiresAt: number | undefined;
 }
@@ -232,8 +250,8 @@ function parseOptions(
   const condition = IF && CONDITIONS.find((each) => each === IF.toString('latin1').toLowerCase());
   if (IF && !condition) return badOption('IF must be absent, present or unchanged');
   const contextWord = CONTEXT ?? AFTER;
-  const context = contextWord && decodeContext(contextWord.toString('latin1'), session.keyspace);
-  return { level, context, condition, expiresAt: ttlMs ? store.wallMs() + ttlMs : atMs };
+  const seen = contextWord && decodeClientContext(contextWord.toString('latin1'), session.keyspace);
+  return { level, ...seen, condition, expiresAt: ttlMs ? store.wallMs() + ttlMs : atMs };
 }
 
 /** Returns undefined unless the word is an integer from 1 to `maximum`. */

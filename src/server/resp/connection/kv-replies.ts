@@ -7,7 +7,6 @@ import type { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { Store } from '../../../cluster/node/store.ts';
 import { encodeContext } from '../../../dynamo/causality/context.ts';
-import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { FoundCopy, Receipt } from '../../../dynamo/protocol/request.ts';
 import { RespWriter } from '../../../redis/commands/replies/resp-writer.ts';
 import { receiptFields } from '../commands/kv-commands.ts';
@@ -47,15 +46,10 @@ export function beginFound(
 }
 
 /** Writes the start of a KV.GET reply for a key without a value. */
-export function beginMissing(
-  writer: RespWriter,
-  keyspace: KeyspaceNumber,
-  context: VersionVector | ByteSpan,
-  receipt: Receipt,
-): void {
+export function beginMissing(writer: RespWriter, context: string, receipt: Receipt): void {
   writer.mapOf(READ_FIELDS + fieldsOf(receipt));
   writer.append(MISSING);
-  writer.write(encodeContext(context, keyspace));
+  writer.write(context);
 }
 
 /** Writes the start of a KV.PUT reply. */

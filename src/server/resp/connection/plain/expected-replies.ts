@@ -29,6 +29,7 @@ import {
 import { valueReply, writtenReply } from '../../../../redis/commands/strings/strings.ts';
 import type { RespServerInfo } from '../../../../redis/server-state/server-state.ts';
 import type { Session } from '../../../../redis/sessions/session.ts';
+import { formatContext } from '../../client-contexts.ts';
 import { readReply, writeReply } from '../../commands/kv-commands.ts';
 import { beginFound, beginMissing, beginWritten } from '../kv-replies.ts';
 import type { Redirects } from '../redirects.ts';
@@ -155,8 +156,9 @@ export class ExpectedReplies implements PreparedReplies {
   ): number {
     const state = (isFinal ? 0 : OPEN) + (isRemote ? REMOTE : 0);
     if (this.#isKv) {
-      const writer = this.#kvWriter();
-      beginMissing(writer, this.#dependencies.session.keyspace, context, receipt);
+      const { session, store } = this.#dependencies;
+      const text = formatContext(store, session.keyspace, { context, valueCount: 0 });
+      beginMissing(this.#kvWriter(), text, receipt);
       return this.#expectKv(state, receipt);
     }
     this.#replies.protocol = this.#dependencies.session.protocol;
@@ -214,7 +216,7 @@ export class ExpectedReplies implements PreparedReplies {
       if ((state & DELETE) !== 0) {
         return writtenCount(written);
       }
-      return isKv ? writeReply(store, session.keyspace, written) : writtenReply(written);
+      return isKv ? writeReply(store, session.keyspace, written, 'put') : writtenReply(written);
     }
     const read = outcome as GetOutcome;
     countRead(server.counters, read.kind);
