@@ -37,11 +37,6 @@ export const EXCEPTIONS: readonly Exception[] = [
     reason: 'The log keeps its reply for the next leader.',
   },
   {
-    commands: 'MOVE',
-    state: /beside writers/,
-    reason: 'It copies the key again after each change.',
-  },
-  {
     commands: 'BLPOP, BRPOP, BLMPOP, BLMOVE, BRPOPLPUSH, BZPOPMIN, BZPOPMAX, BZMPOP',
     state: /in a pipeline/,
     reason: 'A command that may block runs alone.',

@@ -90,6 +90,8 @@ export interface ProposalRequest {
    * transaction because it has used a slot of another replica group.
    */
   readonly otherSlots?: 'declared' | 'refused' | undefined;
+  /** Whether this node must run the transaction itself, even if its keys have one leader. */
+  readonly needsCoordination?: boolean | undefined;
   /** Yields the keys that a transaction declares or watches. They are valid until the outcome. */
   listKeys?(): Iterable<Buffer>;
   /**

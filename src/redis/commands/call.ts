@@ -79,7 +79,15 @@ export interface Keys {
   runAtomically?(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply>;
   /** Like runAtomically(), and also identifies the version that the command has written. */
   runWrite?(call: Call): Promise<VersionedReply>;
+  /**
+   * Runs a function instead of the command's handler, as a transaction on this node. The leaders
+   * lock the keys that it uses, so it may wait for other requests. Absent in a transaction.
+   */
+  runWithLocks?(call: Call, run: LockedRun): Promise<Reply>;
 }
+
+/** One run of a transaction, which may be repeated. `call` gives access to its keys. */
+export type LockedRun = (call: Call) => Promise<Reply>;
 
 export interface VersionedReply {
   readonly reply: Reply;

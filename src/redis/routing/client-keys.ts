@@ -21,7 +21,7 @@ import {
   writeBatched,
 } from '../../dynamo/replication/fast-path/batched-requests.ts';
 import type { Denial } from '../../parts/access/rights.ts';
-import type { Call, Keys, VersionedReply } from '../commands/call.ts';
+import type { Call, Keys, LockedRun, VersionedReply } from '../commands/call.ts';
 import {
   type AccessingCall,
   type DeniedIn,
@@ -130,6 +130,10 @@ class ClientKeys implements Keys, Effects {
     const dots: Dot[] = [];
     const reply = await runOnLeader(this.#clientCallOf(call), { onWrite: (dot) => dots.push(dot) });
     return { reply, dot: dots.at(-1) };
+  }
+
+  async runWithLocks(call: Call, lockedRun: LockedRun): Promise<Reply> {
+    return await runOnLeader(this.#clientCallOf(call), { lockedRun });
   }
 
   #clientCallOf({ args, command, isTracked, keyspace }: Call): ClientCall {

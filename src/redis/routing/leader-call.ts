@@ -201,6 +201,10 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return this.#message.otherSlot === undefined ? undefined : 'declared';
   }
 
+  get needsCoordination(): boolean {
+    return this.#work.lockedRun !== undefined;
+  }
+
   get computesKeys(): boolean {
     return this.#work.script !== undefined || this.#work.multi?.hasScripts === true;
   }

@@ -5,6 +5,7 @@ import type { Dot } from '../../dynamo/causality/dot.ts';
 import type { WaitOutcome, WaitRequest } from '../../dynamo/protocol/execution.ts';
 import { databaseAt } from '../../dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
+import type { LockedRun } from '../commands/call.ts';
 import { isOnOneString, keysOf, onlyKeyOf } from '../commands/command-keys.ts';
 import type { CommandList } from '../commands/command-list.ts';
 import type { CommandSpec } from '../commands/command-spec.ts';
@@ -32,6 +33,8 @@ export interface LeaderWork {
   readonly isLeaderOptional?: boolean;
   /** Whether the command may run beside the adjacent plain commands of other replica groups. */
   readonly isPlain?: boolean;
+  /** See Keys.runWithLocks(). */
+  readonly lockedRun?: LockedRun;
   /** Called with the dot of each write, after the commit. */
   readonly onWrite?: (dot: Dot) => void;
   /** Replaces the replay of the journal, and returns the reply. */
@@ -96,6 +99,7 @@ export function describeWork(call: ClientCall, work: LeaderWork): TransactionMes
     message.args = args;
     message.command = command;
     message.script = script;
+    message.lockedRun = work.lockedRun;
     message.wordCount = args.length;
     const key = onlyKeyOf(command, args);
     if (key === undefined) declareKeys(message, keysOf(command, args));
@@ -136,6 +140,7 @@ function declareKeys(message: TransactionMessage, keys: readonly Buffer[]): void
 function flagsOf({ isTracked, server, session }: ClientCall, work: LeaderWork): number {
   let flags = 0;
   if (work.isOutOfMemory) flags |= FLAG.isOutOfMemory;
+  if (work.lockedRun !== undefined) flags |= FLAG.mayWait;
   if (work.blocking !== undefined) flags |= FLAG.mayBlock;
   if (typeof work.blocking === 'function') flags |= FLAG.isWaiting;
   if (server.isSingleSlot) flags |= FLAG.isSingleSlot;

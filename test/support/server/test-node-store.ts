@@ -26,6 +26,7 @@ import {
   type WriteOutcome,
   type WriteRequest,
 } from '../../../src/dynamo/protocol/request.ts';
+import { TransactionMessage } from '../../../src/redis/commands/transactions/transaction-message.ts';
 import { StartingStore } from '../../../src/tools/daemon/starting-store.ts';
 
 const KEYSPACES = [
@@ -64,7 +65,12 @@ export class NodeStore extends StartingStore {
     this.#cluster = cluster;
     const { setRunner } = this.transactions;
     this.transactions.setRunner = (runner) => {
-      setRunner((transaction, execution) => this.#holdWorldDuring(runner(transaction, execution)));
+      setRunner((transaction, execution) => {
+        const result = runner(transaction, execution);
+        // Such a run waits for other requests, which need the simulation.
+        const isLocked = transaction instanceof TransactionMessage && transaction.lockedRun;
+        return isLocked ? result : this.#holdWorldDuring(result);
+      });
     };
     this.transactions.submit = (request) => {
       const onOutcome = request.onOutcome.bind(request);

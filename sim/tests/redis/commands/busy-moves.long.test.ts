@@ -1,60 +1,114 @@
-// MOVE takes several steps, between which other clients may write its key.
+// MOVE locks its source while it writes its target, so that other clients may write both keys.
 
-import { deepEqual, equal, match } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
+import { sumOf } from '../../../../src/base/lists/sums.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
 import { PageScenario } from '../../../scenarios/test-page-scenario.ts';
 
 const SECOND = { ...DEFAULT_KEYSPACE, name: 'second', number: 1 as KeyspaceNumber };
 
-for (const increment of ['INCR k', 'HINCRBY k field 1']) {
-  test(`a MOVE that gives up beside ${increment} leaves only the source`, async () => {
-    const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
-    const words = increment.split(' ');
-    let count = Number(await s.send('n1', ...words));
-    let isMoving = true;
-    const writers = ['n1', 'n1'].map(async (name) => {
-      for (const client = s.cluster.connect(name); isMoving; count++) await client.send(...words);
-    });
-    match(await s.errorOf('n2', 'MOVE', 'k', 1), /^TRYAGAIN .* not moved/);
-    isMoving = false;
-    await s.world.settle(Promise.all(writers));
-    const targetCount = await s.sendAll('n3', [
-      ['SELECT', 1],
-      ['EXISTS', 'k'],
-    ]);
-    deepEqual([await s.send('n3', ...words), targetCount], [count + 1, 0]);
-  });
+const KEYSPACES = [DEFAULT_KEYSPACE, SECOND];
+const IF_PRESENT = "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call(unpack(ARGV))";
 
-  test(`a MOVE loses no ${increment} of its target`, async () => {
-    const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
-    const words = increment.split(' ');
-    const target = s.cluster.connect('n3');
-    await s.world.settle(target.send('SELECT', 1));
-    await s.send('n1', ...words);
-    let isMoving = true;
-    const writers = ['n1', 'n1'].map(async (name) => {
-      for (const client = s.cluster.connect(name); isMoving;) await client.send(...words);
-    });
-    const writeCopy = async () => {
-      const script = "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call(unpack(ARGV))";
-      for (;;) {
-        const count = await target.send('EVAL', script, 1, 'k', ...words);
-        if (typeof count === 'number') return count;
-      }
-    };
-    const writing = writeCopy();
-    match(await s.errorOf('n2', 'MOVE', 'k', 1), /INDETERMINATE/);
-    isMoving = false;
-    const [count] = await s.world.settle(Promise.all([writing, ...writers]));
-    equal(await s.world.settle(target.send(...words)), count + 1);
-  });
+/** Returns whether the key `k` is in the first and in the second database. */
+async function findKey(s: PageScenario, node: string) {
+  const counts = [];
+  for (const database of [0, 1])
+    counts.push(
+      await s.sendAll(node, [
+        ['SELECT', database],
+        ['EXISTS', 'k'],
+      ]),
+    );
+  return counts;
 }
 
+for (const size of [3, 6]) {
+  for (const increment of ['INCR k', 'HINCRBY k field 1']) {
+    test(`a MOVE on ${size} nodes takes effect once while both keys get ${increment}`, async () => {
+      const s = await PageScenario.begin(size, { keyspaces: KEYSPACES });
+      const words = increment.split(' ');
+      const counts = [await s.send('n1', ...words)];
+      let isMoving = true;
+      const writers = [0, 0, 1].map(async (database) => {
+        const client = s.cluster.connect(`n${1 + 2 * database}`);
+        await client.send('SELECT', database);
+        while (isMoving) {
+          const count = await client.send('EVAL', IF_PRESENT, 1, 'k', ...words);
+          if (count !== null) counts.push(count);
+        }
+      });
+      await s.world.runFor(50);
+      const countBefore = counts.length;
+      equal(await s.send('n2', 'MOVE', 'k', 1), 1);
+      await s.world.runFor(50);
+      isMoving = false;
+      await s.world.settle(Promise.all(writers));
+      ok(countBefore > 1 && counts.length > countBefore + 1, 'both keys have been written');
+      const sorted = counts.map(Number).sort((a, b) => a - b);
+      deepEqual(
+        sorted,
+        Array.from(counts, (_, index) => index + 1),
+      );
+      deepEqual(await findKey(s, 'n3'), [0, 1]);
+    });
+  }
+}
+
+test('opposite moves of one key leave it in exactly one database', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: KEYSPACES });
+  await s.send('n1', 'RPUSH', 'k', 'job');
+  const movers = [0, 1, 0, 1].map(async (database, index) => {
+    const client = s.cluster.connect(`n${1 + (index % 3)}`);
+    await client.send('SELECT', database);
+    let balance = 0;
+    for (let round = 0; round < 20; round++) {
+      const reply = await client.send('MOVE', 'k', 1 - database);
+      ok(reply === 0 || reply === 1, String(reply));
+      balance += database === 0 ? reply : -reply;
+    }
+    return balance;
+  });
+  const balance = sumOf(await s.world.settle(Promise.all(movers)), (each) => each);
+  deepEqual(await findKey(s, 'n1'), [1 - balance, balance]);
+});
+
+test('a MOVE loses nothing if a node dies, and leaves both keys only if it says so', async () => {
+  const replies = new Set<string>();
+  for (let delayMs = 0; delayMs < 24; delayMs += 2) {
+    const s = await PageScenario.begin(3, { keyspaces: KEYSPACES });
+    await s.sendAll('n1', [
+      ['SELECT', 1],
+      ['INCR', 'other'],
+      ['SELECT', 0],
+      ['RPUSH', 'k', 'job'],
+    ]);
+    const moving = s.cluster.connect('n2').send('MOVE', 'k', 1).catch(String);
+    await s.world.runFor(delayMs);
+    s.cluster.crash('n1');
+    const reply = String(await s.world.settle(moving));
+    await s.world.runFor(5_000);
+    const found = await findKey(s, 'n3');
+    if (reply.includes('INDETERMINATE')) ok(found.includes(1), reply);
+    else deepEqual(found, reply === '1' ? [0, 1] : [1, 0], reply);
+    replies.add(reply);
+  }
+  ok(replies.has('1'));
+});
+
+test('a MOVE whose target is full leaves only the source', async () => {
+  const limits = { ...SECOND.limits, objectBytesMax: 1_000 };
+  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, { ...SECOND, limits }] });
+  await s.send('n1', 'SET', 'k', 'x'.repeat(30 * 1024));
+  match(await s.errorOf('n2', 'MOVE', 'k', 1), /VALUE_TOO_LARGE/);
+  deepEqual(await findKey(s, 'n3'), [1, 0]);
+});
+
 for (const command of ['HSET k # v', 'SADD k #', 'ZADD k 1 #', 'RPUSH k #', 'XADD k * # v']) {
-  test(`a MOVE recognizes its copy of a large key beside ${command}`, async () => {
-    const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+  test(`a MOVE moves a large key beside ${command}`, async () => {
+    const s = await PageScenario.begin(3, { keyspaces: KEYSPACES });
     const wordsOf = (n: number) => command.replace('#', `${n}`.padEnd(60, '.')).split(' ');
     await s.sendAll(
       'n1',
@@ -70,54 +124,8 @@ for (const command of ['HSET k # v', 'SADD k #', 'ZADD k 1 #', 'RPUSH k #', 'XAD
   });
 }
 
-for (const change of ['PERSIST k', 'DEL k']) {
-  test(`a MOVE notices a ${change} of its copy`, async () => {
-    const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
-    const target = s.cluster.connect('n3');
-    await s.world.settle(target.send('SELECT', 1));
-    await s.send('n1', 'HSET', 'k', 'field', 1);
-    await s.send('n1', 'EXPIRE', 'k', 1_000);
-    let isMoving = true;
-    const writers = ['n1', 'n1'].map(async (name) => {
-      const client = s.cluster.connect(name);
-      while (isMoving) await client.send('HINCRBY', 'k', 'field', 1);
-    });
-    const changeCopy = async () => {
-      let reply: unknown;
-      while (reply !== 1) reply = await target.send(...change.split(' '));
-    };
-    const changing = changeCopy();
-    match(await s.errorOf('n2', 'MOVE', 'k', 1), /INDETERMINATE/);
-    isMoving = false;
-    await s.world.settle(Promise.all([changing, ...writers]));
-  });
-}
-
-test('a MOVE keeps a target that another client has rewritten with equal contents', async () => {
-  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
-  const target = s.cluster.connect('n3');
-  await s.world.settle(target.send('SELECT', 1));
-  await s.send('n1', 'HSET', 'k', 'field', 1);
-  let isMoving = true;
-  const writers = ['n1', 'n1'].map(async (name) => {
-    const client = s.cluster.connect(name);
-    while (isMoving) await client.send('HINCRBY', 'k', 'field', 1);
-  });
-  const script = `local payload = redis.call('DUMP', KEYS[1])
-    return payload and redis.call('RESTORE', KEYS[1], 0, payload, 'REPLACE') and 1`;
-  const rewriteCopy = async () => {
-    let reply: unknown;
-    while (reply !== 1) reply = await target.send('EVAL', script, 1, 'k');
-  };
-  const rewriting = rewriteCopy();
-  match(await s.errorOf('n2', 'MOVE', 'k', 1), /INDETERMINATE/);
-  isMoving = false;
-  await s.world.settle(Promise.all([rewriting, ...writers]));
-  equal(await s.world.settle(target.send('EXISTS', 'k')), 1);
-});
-
-test('a MOVE recognizes its copy of a set that RESTORE has sorted', async () => {
-  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+test('a MOVE moves a set that RESTORE sorts, beside a writer', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: KEYSPACES });
   await s.send('n1', 'SADD', 'k', 'x', 3, 1, 2);
   await s.send('n1', 'SREM', 'k', 'x');
   const write = async () => {
@@ -129,8 +137,8 @@ test('a MOVE recognizes its copy of a set that RESTORE has sorted', async () => 
   await s.world.settle(writing);
 });
 
-test('a MOVE recognizes its copy of a hash whose fields expire meanwhile', async () => {
-  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+test('a MOVE moves a hash whose fields expire meanwhile', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: KEYSPACES });
   await s.send('n1', 'HSET', 'k', 'lasting', 1);
   const write = async () => {
     const client = s.cluster.connect('n1');
@@ -141,7 +149,7 @@ test('a MOVE recognizes its copy of a hash whose fields expire meanwhile', async
   await s.world.settle(writing);
 });
 
-test('a MOVE recognizes its copy in a keyspace with a default expiry', async () => {
+test('a MOVE moves a busy key into a keyspace with a default expiry', async () => {
   const keyspaces = [DEFAULT_KEYSPACE, { ...SECOND, ttlMs: 60_000 }];
   const s = await PageScenario.begin(3, { keyspaces });
   await s.send('n1', 'HSET', 'k', 'field', 1);

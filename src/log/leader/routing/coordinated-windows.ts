@@ -30,7 +30,8 @@ export class CoordinatedWindows {
 
   /** Whether no single leader can execute the proposal. */
   spansGroups(proposal: Proposal): boolean {
-    const { otherSlots } = proposal.request;
+    const { needsCoordination, otherSlots } = proposal.request;
+    if (needsCoordination) return true;
     if (otherSlots === undefined || !this.#mayCoordinate(proposal)) return false;
     if (otherSlots === 'refused') return true;
     const first = this.#groupOf(proposal);

@@ -1,15 +1,14 @@
-// RENAME, COPY, MOVE and BITOP where they cannot be a transaction: across slots where a transaction
+// RENAME, COPY and BITOP where they cannot be a transaction: across slots where a transaction
 // must stay in one slot, across keyspaces, and without a majority. They then consist of separate
 // writes.
 //
-// RENAME and MOVE first write the target and then delete the source, so for a moment both exist,
+// RENAME first writes the target and then deletes the source, so for a moment both exist,
 // and both remain if the delete fails. A write to the source in between is moved as well. If the
 // source keeps changing, the command takes its write of the target back: to delete the source first
 // would lose acknowledged writes in a crash. Within a keyspace a collection still needs a leader;
 // between keyspaces it travels as the payload of DUMP.
 
 import { assert } from '../../../base/assert.ts';
-import { hasExpired } from '../../../base/expiry.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../../dynamo/protocol/keyspace.ts';
@@ -29,12 +28,12 @@ import { error, isError, OK, type Refused, type Reply } from '../replies/reply.t
 import type { FailedWrite } from '../replies/write-failure.ts';
 import { callOf, dumpKey, readNewest } from './dump.ts';
 
-const NOT_UNDONE = error(
+export const NOT_UNDONE = error(
   'ERR indeterminate: another client changed the source meanwhile, and the target may have its ' +
     'value; read the target before writing again [INDETERMINATE]',
 );
 export const NO_SUCH_KEY = error('ERR no such key');
-const IN_TRANSACTION = error(
+export const IN_TRANSACTION = error(
   'ERR a transaction or script cannot use a key of another database (Send this command ' +
     'separately.) [BAD_OPTION]',
 );
@@ -139,7 +138,10 @@ export async function copyInSteps(call: Call, target: Target): Promise<Reply> {
   if (live === undefined) return 0;
   if ('refused' in live) return live.refused;
   if (live.isCollection && keyspace === call.keyspace) return runAtomically(call);
-  const copy = await writeCopy(call, live, target);
+  if (call.transaction !== undefined && keyspace !== call.keyspace) return IN_TRANSACTION;
+  const value = await toTransferred(call, live);
+  if ('refused' in value) return value.refused;
+  const copy = await writeCopy(call, value, target);
   if ('refused' in copy) return copy.refused;
   call.effects.events.publish('copy_to', keyspace, key);
   return 1;
@@ -151,22 +153,30 @@ interface Target {
   readonly replaces: boolean;
 }
 
-interface WrittenCopy {
+export interface WrittenCopy {
   readonly expiresAt: number;
   /** Undefined if nothing was written, because the value had expired. */
   readonly context: VersionVector | undefined;
 }
 
-/** Copies the command's first key, whose value is `live`. Otherwise the reply is 0 or an error. */
-async function writeCopy(
+/**
+ * Returns the value of the command's first key in the form in which it travels to another keyspace.
+ * The bytes of a collection are then the payload of DUMP.
+ */
+export async function toTransferred(call: Call, live: LiveValue): Promise<LiveValue | Refused> {
+  if (!live.isCollection) return live;
+  const payload = await dumpKey(call, call.args[1] as Buffer);
+  return Buffer.isBuffer(payload) ? { ...live, value: payload } : { refused: payload ?? 0 };
+}
+
+/** Writes a value of toTransferred(). Otherwise the reply is 0 or an error. */
+export async function writeCopy(
   call: Call,
   live: LiveValue,
   target: Target,
 ): Promise<WrittenCopy | Refused> {
   const { keyspace, key, replaces } = target;
   const { value, expiresAt } = live;
-  if (call.transaction !== undefined && keyspace !== call.keyspace)
-    return { refused: IN_TRANSACTION };
   if (!live.isCollection) {
     const keys = new KeyAccess({ ...call, keyspace }, 'none');
     const options = replaces ? {} : ({ condition: 'absent' } as const);
@@ -175,50 +185,12 @@ async function writeCopy(
     keys.publish('new', key);
     return { expiresAt, context: put.context };
   }
-  const payload = await dumpKey(call, call.args[1] as Buffer);
-  if (!Buffer.isBuffer(payload)) return { refused: payload ?? 0 };
   const unixMs = expiresAt === 0 ? 0 : expiresAt - call.environment.timeLeadMs;
-  const words = [key, String(unixMs), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
+  const words = [key, String(unixMs), value, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
   assert(call.keys.runWrite !== undefined, 'a transaction uses only one keyspace');
   const { reply, dot } = await call.keys.runWrite(callOf({ ...call, keyspace }, 'restore', words));
   if (!isError(reply)) return { expiresAt, context: dot && [dot] };
   return { refused: reply.text.startsWith('BUSYKEY') ? 0 : reply };
-}
-
-/** Each attempt either moves the key or takes its copy back, and never overwrites the target. */
-export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise<Reply> {
-  const key = call.args[1] as Buffer;
-  const source = new KeyAccess(call, 'none');
-  const targetCall = { ...call, keyspace };
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    const live = await readNewest(source, key);
-    if (live === undefined) return 0;
-    if ('refused' in live) return live.refused;
-    const refusal = await probeSource(source, key, live.receipt);
-    if (refusal !== undefined) return refusal;
-    const copy = await writeCopy(call, live, { keyspace, key, replaces: false });
-    if ('refused' in copy) return copy.refused;
-    const unchanged = { condition: 'unchanged', context: live.context } as const;
-    const deletion = await source.write(key, { kind: 'delete' }, unchanged);
-    if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);
-    if (deletion.kind === 'ok') {
-      source.publish('move_from', key);
-      new KeyAccess(targetCall, 'none').publish('move_to', key);
-      return 1;
-    }
-    if (!(await deleteCopy(targetCall, key, copy))) return NOT_UNDONE;
-  }
-  return TOO_BUSY;
-}
-
-/** Returns false if another client has written or removed the copy, or if the delete fails. */
-async function deleteCopy(call: Call, key: Buffer, copy: WrittenCopy): Promise<boolean> {
-  const { context, expiresAt } = copy;
-  if (context === undefined) return true;
-  const keys = new KeyAccess(call, 'none');
-  const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
-  if (deletion.kind !== 'condition-failed') return deletion.kind === 'ok';
-  return hasExpired(expiresAt, call.keys.nowMs()) && (await readNewest(keys, key)) === undefined;
 }
 
 /** Replaces the target of a BITOP that is also a source, and returns its new length. */

@@ -1,7 +1,8 @@
 // Commands that transfer values between keys, keyspaces or servers: RENAME, RENAMENX, COPY, MOVE,
 // DUMP, RESTORE, and RESTORE-ASKING, which a Redis Cluster node sends for MIGRATE.
 //
-// RENAME and COPY are atomic while there is a majority. separate-steps.ts has the other cases.
+// RENAME and COPY are atomic while there is a majority. separate-steps.ts has the other cases,
+// and move.ts has MOVE.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
@@ -17,13 +18,8 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, OK, type Refused, type Reply } from '../replies/reply.ts';
 import { SELF_ROUTING } from '../trait-families.ts';
 import { dump, restore } from './dump.ts';
-import {
-  copyInSteps,
-  moveInSteps,
-  NO_SUCH_KEY,
-  publishRename,
-  renameInSteps,
-} from './separate-steps.ts';
+import { moveKey } from './move.ts';
+import { copyInSteps, NO_SUCH_KEY, publishRename, renameInSteps } from './separate-steps.ts';
 
 /** COPY has more words only with the option DB. */
 const COPY_WORDS_MAX = 4;
@@ -190,5 +186,5 @@ function moveToKeyspace(call: Call): MaybePromise<Reply> {
   const keyspace = parseKeyspace(call, call.args[2]);
   if (typeof keyspace !== 'number') return keyspace.refused;
   if (keyspace === call.keyspace) return SAME_KEY_ERROR;
-  return moveInSteps(call, keyspace);
+  return moveKey(call, keyspace);
 }

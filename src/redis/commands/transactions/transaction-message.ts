@@ -18,6 +18,7 @@ import { ByteReader, ByteWriter, badBytes, VARINT_BYTES_MAX } from '../../../bas
 import type { Slot } from '../../../base/ids.ts';
 import { readVector, writeVector } from '../../../dynamo/causality/vector-format.ts';
 import type { Encodable } from '../../../dynamo/protocol/payload.ts';
+import type { LockedRun } from '../call.ts';
 import {
   type Commands,
   readCommand,
@@ -95,6 +96,8 @@ export class TransactionMessage implements Encodable {
   /** What the client's node has found for `args`. A leader on another node looks them up again. */
   command: CommandSpec | undefined;
   script: ScriptCall | undefined;
+  /** Replaces the handler of the command. Such a message stays on its node. */
+  lockedRun: LockedRun | undefined;
 
   has(flag: number): boolean {
     return (this.flags & flag) !== 0;

@@ -214,6 +214,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
       this.beginCommand(call);
       return message.run(call);
     }
+    if (message.lockedRun !== undefined) {
+      this.beginCommand(call);
+      return message.lockedRun(call);
+    }
     if (script !== undefined) return runInTransaction(call, script);
     return this.replySize.collect(runHandler(call));
   }
