@@ -54,6 +54,9 @@ test('config check, keyspace check and start agree on a file', async (t) => {
   const joiner = await runKvorum(['config', 'check', 'joiner.toml', '--node-id', 'n9'], { cwd });
   match(joiner.stdout, /default +5 \(east 3, west 2\)/, joiner.stderr);
 
+  const scaling = ['--scale', '3..5', '--scale-webhook', 'https://scaler.example.org/token'];
+  const withWebhook = await runKvorum(['config', 'check', ...scaling], { cwd });
+  match(withWebhook.stdout, /^scale-webhook +https:\/\/scaler\.example\.org\/… /m);
   const withoutFile = await runKvorum(['config', 'check', '--memory', '32mb'], { cwd });
   match(withoutFile.stdout, /^memory +32mb +--memory\n\nThe configuration is valid\n$/m);
 

@@ -49,10 +49,21 @@ const SELECTORS_MAX = 1_000;
 /**
  * Thrown for a word that cannot be applied. Its message is the Redis error text, as a byte string.
  */
-export class RuleError extends Error {}
+export class RuleError extends Error {
+  /** The message without any word of the rules, for places where a password must not appear. */
+  readonly reason: string;
+  /** The word that the message quotes. A selector can consist of several arguments. */
+  readonly word: string | undefined;
+
+  constructor(message: string, quoted?: { readonly word: string; readonly reason: string }) {
+    super(message);
+    this.reason = quoted?.reason ?? message;
+    this.word = quoted?.word;
+  }
+}
 
 function modifierError(word: string, why: string): RuleError {
-  return new RuleError(`Error in ACL SETUSER modifier '${word}': ${why}`);
+  return new RuleError(`Error in ACL SETUSER modifier '${word}': ${why}`, { word, reason: why });
 }
 
 export function noSuchPassword(word: string): RuleError {
@@ -125,8 +136,9 @@ function joinSelectors(words: readonly string[]): string[] {
     open = undefined;
   }
   if (open === undefined) return joined;
-  const start = words.find((word) => open?.startsWith(word));
-  throw new RuleError(`Unmatched parenthesis in acl selector starting at '${start}'.`);
+  const word = words.find((each) => open?.startsWith(each)) as string;
+  const reason = 'Unmatched parenthesis in acl selector';
+  throw new RuleError(`${reason} starting at '${word}'.`, { word, reason });
 }
 
 /**
@@ -181,7 +193,7 @@ function parseSelector(word: string, catalog: CommandCatalog | undefined): Selec
     return selector.toSelector();
   } catch (error) {
     if (!(error instanceof RuleError)) throw error;
-    throw modifierError(word, error.message.replace(/^.*?': /, ''));
+    throw modifierError(word, error.reason);
   }
 }
 

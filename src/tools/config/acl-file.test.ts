@@ -128,10 +128,11 @@ test('a typo is reported with its line', async () => {
   const typos = ['-flushal', '-@dangerus', '-kv.dle', '-config.set', '-config|sett', '-select|1'];
   for (const typo of [...typos, '+client|nope', 'db=one', 'db=', 'alldb', '+get|']) {
     await rejects(parse(`# users\n\nuser app on +@all ${typo}`), (error: Error) => {
-      return error.message.startsWith(`users.acl:3: Error in ACL SETUSER modifier '${typo}'`);
+      return error.message.startsWith('users.acl:3: word 5 is not a valid rule: ');
     });
   }
-  await rejects(parse('user app on +gét'), /'\+gét'/);
+  await rejects(parse('user app on +gét'), /word 4 .*Unknown command/);
+  await rejects(parse('user app on +get # reads'), /word 5 .*a comment must have a line/);
   await rejects(parse('user app on >secret\u00A0~* +get'), /the line has a no-break space/);
   await rejects(parse(Buffer.from('user app on >voilà ~* &* +get', 'latin1')), /is not UTF-8/);
 });
@@ -142,7 +143,7 @@ const SPELLINGS: Readonly<Record<string, (text: string) => Buffer>> = {
   'CR LF': (text) => Buffer.from(`${text}\n\n`.replaceAll('\n', '\r\n')),
   'byte-order mark': (text) => Buffer.from(`\uFEFF${text}\n`),
   'UTF-16': (text) => Buffer.from(`\uFEFF${text}\r\n\r\n`, 'utf16le'),
-  'UTF-16, big-endian': (text) => Buffer.from(`${text}\n`, 'utf16le').swap16(),
+  'UTF-16, big-endian': (text) => Buffer.from(`\uFEFF${text}\n`, 'utf16le').swap16(),
 };
 
 for (const [name, spell] of Object.entries(SPELLINGS)) {

@@ -1,8 +1,9 @@
 // Parses an ACL file, written by hand or by ACL SAVE of Redis 7, Redis 8 or Valkey 9. Each line is
-// `user NAME RULES`.
+// `user NAME RULES`. An error gives the number of a word instead of the word, which may be a
+// password or a part of a password.
 
 import { isUtf8 } from 'node:buffer';
-import { encodeUtf8, printable } from '../../base/byte-text.ts';
+import { encodeUtf8 } from '../../base/byte-text.ts';
 import { badOption } from '../../base/errors.ts';
 import { utf16Form } from '../../base/utf16.ts';
 import { newUser, type User } from '../../parts/access/user.ts';
@@ -12,6 +13,9 @@ import { decodeText, findMisleadingCharacter } from './text-file.ts';
 
 /** Replaces the passwords in the rules of a user with their hashes. */
 export type HashPasswords = (name: string, rules: readonly string[]) => Promise<string[]>;
+
+/** The rules of a line follow the word `user` and the name. */
+const RULES_FROM = 2;
 
 const LINE_FIX =
   'Each line must have the form: user NAME on >PASSWORD ~KEYS +COMMANDS ' +
@@ -30,7 +34,8 @@ export async function parseAclFile(
   path: string,
   hashPasswords: HashPasswords,
 ): Promise<User[]> {
-  const users = new Map<string, User>();
+  const users: User[] = [];
+  const lineNumbers = new Map<string, number>();
   for (const [index, line] of splitLines(bytes, path).entries()) {
     const words = line.split(/[ \t]+/).filter((word) => word !== '');
     if (words.length === 0 || words[0]?.startsWith('#')) continue;
@@ -39,15 +44,24 @@ export async function parseAclFile(
       if (!(error instanceof RuleError)) throw error;
       const hidden = findMisleadingCharacter(toText(words.join(' ')));
       const cause = hidden === undefined ? '' : `; the line has ${hidden}`;
-      throw badOption(`${where}: ${printable(error.message)}${cause}`, LINE_FIX);
+      throw badOption(`${where}: ${describeRuleError(error, words)}${cause}`, LINE_FIX);
     });
-    if (users.has(user.name)) {
-      const why = `${where}: the user "${printable(user.name)}" is defined twice`;
+    if (lineNumbers.has(user.name)) {
+      const why = `${where}: the user is defined twice, also in line ${lineNumbers.get(user.name)}`;
       throw badOption(why, 'Put all rules of a user into one line.');
     }
-    users.set(user.name, user);
+    lineNumbers.set(user.name, index + 1);
+    users.push(user);
   }
-  return [...users.values()];
+  return users;
+}
+
+function describeRuleError({ reason, word }: RuleError, words: readonly string[]): string {
+  const index = words.indexOf(word?.split(' ')[0] ?? '', RULES_FROM);
+  if (index < 0) return reason;
+  const isComment = /^#(?![0-9a-f]{32}|scrypt:)/i.test(words[index] as string);
+  const hint = isComment ? '; a comment must have a line of its own' : '';
+  return `word ${index + 1} is not a valid rule: ${reason}${hint}`;
 }
 
 /**

@@ -81,7 +81,7 @@ test('invalid or ambiguous input is rejected with line, cause and fix', async (t
   const cases: readonly (readonly [content: string | Buffer, says: RegExp])[] = [
     ['', /kvorum\.toml is empty[\s\S]*without --config/],
     [' \r\n\t', /kvorum\.toml is empty/],
-    [Buffer.from('dc = "Müller"', 'latin1'), /toml:1 is not UTF-8; .*dc = "Müller"/],
+    [Buffer.from('dc = "Müller"', 'latin1'), /toml:1 is not UTF-8\nSave the file as UTF-8/],
     [`a = 1\nlisten${SPACE}= "x"`, /TOML, line 2: column 7 has a no-break space \(U\+00A0\)/],
     ['listen = “x”', /TOML, line 1: column 10 has “ \(U\+201C\) for a quote[\s\S]*straight/],
     ['```toml\nrack = "a"\n```', /TOML, line 1: a Markdown code fence\nRemove the line/],
@@ -90,7 +90,7 @@ test('invalid or ambiguous input is rejected with line, cause and fix', async (t
     ['insecure-no-auth = True', /TOML, line 1.*\n.*insecure-no-auth = true/],
     ['listen: "127.0.0.1:7001"', /TOML, line 1.*\n.*listen = "127\.0\.0\.1:7001"/],
     ['memory: 1gb', /TOML, line 1.*\n.*memory = "1gb"/],
-    ['port 7001', /TOML, line 1: name and value must be separated by "="\n.*port = 7001/],
+    ['port 7001', /TOML, line 1: name and value must be separated by "="\n.*name = "value"/],
     ['; mine\nrack = "a"', /TOML, line 1: comments must begin with #/],
     ['{"rack": "a"}', /TOML, line 1: it looks like JSON\n.*one setting per line/],
     ['rack = "a",', /TOML, line 1: a comma ends the line/],

@@ -310,7 +310,8 @@ function tomlError(path: string, text: string, error: unknown) {
   const { line = 0, column = 0 } = error as { readonly line?: number; readonly column?: number };
   const content = text.split('\n')[line - 1] ?? '';
   const { why = parserMessage, fix } = diagnoseLine(content, column - 1, parserMessage);
-  return badOption(`${path} is not TOML, line ${line}: ${why}`, fix, error);
+  // The parser's error is no cause, because it quotes the lines around the fault.
+  return badOption(`${path} is not TOML, line ${line}: ${why}`, fix);
 }
 
 interface Cause {
@@ -359,15 +360,25 @@ function diagnoseLine(line: string, index: number, parserMessage: string): Cause
     return { why: 'a comma ends the line', fix: 'Remove the comma.' };
   }
   const [, key, value = ''] = BARE_VALUE.exec(line) ?? [];
-  if (key !== undefined) {
-    return { why: 'strings must be quoted', fix: `Write ${key} = ${formatTomlValue(value)}` };
-  }
+  if (key !== undefined) return { why: 'strings must be quoted', fix: suggestLine(key, value) };
   const [, name, after = ''] = NO_EQUALS.exec(line) ?? [];
   if (name !== undefined) {
-    const fix = `Write ${name} = ${after === '' ? '…' : formatTomlValue(after)}`;
-    return { why: 'name and value must be separated by "="', fix };
+    return { why: 'name and value must be separated by "="', fix: suggestLine(name, after) };
   }
   return { fix: 'Correct the line: strings need quotes, and tables [[double brackets]].' };
+}
+
+/**
+ * Returns the corrected line. Only the line of a known key is repeated, because another line may be
+ * `requirepass` from a redis.conf, or come from a file with secrets. A URL may have a token.
+ */
+function suggestLine(key: string, value: string): string {
+  const { keyspaces, members } = ConfigSchema.properties;
+  const tables = [ConfigSchema, keyspaces.items, members.items];
+  const known = tables.flatMap(({ properties }) => Object.keys(properties));
+  if (!known.some((each) => isSameKey(each, key))) return 'Write each setting as: name = "value"';
+  const isShown = value !== '' && !value.includes('://');
+  return `Write ${key} = ${isShown ? formatTomlValue(value) : '"…"'}`;
 }
 
 /** Formats a value as TOML, adding quotes if needed. */

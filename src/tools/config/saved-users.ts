@@ -32,15 +32,19 @@ export async function readSavedUsers(directory: string): Promise<SavedUsers | un
   if (!existsSync(directory)) return undefined;
   const bytes = await readWhole(await openNodeDisk(directory), SAVED_USERS_NAME);
   if (bytes === undefined) return undefined;
+  try {
+    return parseSavedUsers(bytes);
+  } catch {
+    // The errors of the parsers quote the file, which has password hashes.
+    const why = `the file "${SAVED_USERS_NAME}" is damaged`;
+    throw new KvorumError('BAD_BYTES', why, 'The node rewrites it.');
+  }
+}
+
+function parseSavedUsers(bytes: Buffer): SavedUsers {
   const { format, users, retired = [], ...rest } = JSON.parse(bytes.toString());
   const hasUsers = Array.isArray(users) && users.every(isRecord);
-  if (format !== FORMAT || !hasUsers || !Array.isArray(retired)) {
-    throw new KvorumError(
-      'BAD_BYTES',
-      `the file "${SAVED_USERS_NAME}" is damaged`,
-      'The node rewrites it.',
-    );
-  }
+  if (format !== FORMAT || !hasUsers || !Array.isArray(retired)) throw new SyntaxError();
   for (const { name, rules } of users) parseUserRules(name, rules);
   for (const hash of retired) parseUserRules(DEFAULT_USER, `#${hash}`);
   const requiresCertificates = rest.requiresCertificates === true;

@@ -19,8 +19,6 @@ test('every encoding and line ending decodes to the same text', () => {
     Buffer.from(TEXT.replaceAll('\n', '\r')),
     Buffer.from(MARK + windows, 'utf16le'),
     utf16be(MARK + TEXT),
-    Buffer.from(TEXT, 'utf16le'),
-    utf16be(TEXT),
   ];
   for (const bytes of forms) deepEqual(decodeText(bytes, 'a'), TEXT);
   deepEqual(decodeText(Buffer.alloc(0), 'a'), '');
@@ -30,7 +28,7 @@ test('bytes of an unknown encoding are rejected with their line', () => {
   const latin1 = Buffer.from('a = 1\r\n# x\rname = "Müller"\n', 'latin1');
   throws(() => decodeText(latin1, 'a.toml'), {
     code: 'BAD_OPTION',
-    message: 'a.toml:3 is not UTF-8; as Windows-1252 it would be: name = "Müller"',
+    message: 'a.toml:3 is not UTF-8',
     fix: /Save the file as UTF-8/,
   });
 });
@@ -43,7 +41,8 @@ test('an error says where a relative path was looked for', () => {
 
 test('binary or truncated files are rejected', () => {
   const cases: readonly (readonly [Buffer, RegExp])[] = [
-    [Buffer.from('a = 1\nb\0c'), /:2 contains a NUL byte, so it is not a text file/],
+    [Buffer.from('a = 1\nb\0c'), /:2 contains a NUL byte, so it is not UTF-8 text/],
+    [Buffer.from('a = 1', 'utf16le'), /:1 contains a NUL byte/],
     [Buffer.from(MARK + TEXT, 'utf16le').subarray(0, -1), /is damaged or cut off/],
     [Buffer.from([0x89, 0x50, 0x4e, 0x47]), /:1 is not UTF-8/],
   ];

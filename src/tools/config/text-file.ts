@@ -1,14 +1,12 @@
-// Reads text files in the usual encodings: UTF-8 and UTF-16, with or without a byte-order mark,
-// with lines that end in LF, CR LF or CR. Files in a legacy code page are refused, because their
-// encoding cannot be known: "Müller" and "Möller" could become the same name.
+// Reads text files in the usual encodings: UTF-8, and UTF-16 with a byte-order mark, with lines that
+// end in LF, CR LF or CR. Files in a legacy code page are refused, because their encoding cannot be
+// known: "Müller" and "Möller" could become the same name. An error names a line, but never quotes
+// it, because it may have a password.
 
 import { isUtf8 } from 'node:buffer';
 import { badOption } from '../../base/errors.ts';
 import { readInputFile } from '../../base/host/input-files.ts';
-import { type Utf16Form, utf16Form } from '../../base/utf16.ts';
-
-const BYTE_ORDER_MARK = '\uFEFF';
-const SHOWN_MAX = 80;
+import { utf16Form } from '../../base/utf16.ts';
 
 /**
  * Reads and decodes a text file. Throws BAD_OPTION if it is not text. File system errors name the
@@ -23,52 +21,27 @@ export function readTextFile(path: string): string {
  * error messages. Throws BAD_OPTION.
  */
 export function decodeText(bytes: Buffer, name: string): string {
+  const text = decode(bytes, name).replaceAll(/\r\n?/g, '\n');
+  const line = text.split('\n').findIndex((each) => each.includes('\0')) + 1;
+  if (line === 0) return text;
+  const why = `${name}:${line} contains a NUL byte, so it is not UTF-8 text`;
+  const fix = 'Check the path. If the file is UTF-16 without a byte-order mark, save it as UTF-8.';
+  throw badOption(why, fix);
+}
+
+function decode(bytes: Buffer, name: string): string {
   const form = utf16Form(bytes);
-  const text = form === undefined ? decodeUtf8(bytes, name) : decodeUtf16(bytes, form, name);
-  const content = text.startsWith(BYTE_ORDER_MARK) ? text.slice(1) : text;
-  const nul = content.indexOf('\0');
-  if (nul >= 0) {
-    const why = `${name}:${lineAt(content, nul)} contains a NUL byte, so it is not a text file`;
-    throw badOption(why, 'Check that the path is right, and that the file was saved whole.');
-  }
-  return content.replaceAll(/\r\n?/g, '\n');
-}
-
-function decodeUtf16(bytes: Buffer, form: Utf16Form, name: string): string {
   try {
-    return new TextDecoder(form, { ignoreBOM: true, fatal: true }).decode(bytes);
-  } catch (error) {
-    const fix = 'Save it again, as UTF-8.';
-    throw badOption(`${name} begins as UTF-16 and is damaged or cut off`, fix, error);
+    return new TextDecoder(form, { fatal: true }).decode(bytes);
+  } catch {
+    const fix = 'Save the file as UTF-8.';
+    if (form !== undefined)
+      throw badOption(`${name} begins as UTF-16 and is damaged or cut off`, fix);
+    // In UTF-8, the bytes of a line ending are never part of another character.
+    const lines = bytes.toString('latin1').split(/\r\n?|\n/);
+    const line = lines.findIndex((each) => !isUtf8(Buffer.from(each, 'latin1'))) + 1;
+    throw badOption(`${name}:${line} is not UTF-8`, fix);
   }
-}
-
-function decodeUtf8(bytes: Buffer, name: string): string {
-  if (isUtf8(bytes)) return bytes.toString('utf8');
-  let start = 0;
-  let line = 1;
-  // Checking line by line is safe, because in UTF-8 the bytes of a line ending are never part of
-  // another character.
-  while (isUtf8(bytes.subarray(start, lineEnd(bytes, start)))) {
-    start = lineEnd(bytes, start);
-    line += 1;
-  }
-  const wrong = bytes.subarray(start, lineEnd(bytes, start));
-  const guess = new TextDecoder('windows-1252').decode(wrong).trim().slice(0, SHOWN_MAX);
-  const why = `${name}:${line} is not UTF-8; as Windows-1252 it would be: ${guess}`;
-  throw badOption(why, 'Save the file as UTF-8, because its encoding cannot be detected reliably.');
-}
-
-/** Returns the offset after the line that begins at `start`, including its line ending. */
-function lineEnd(bytes: Buffer, start: number): number {
-  const lf = bytes.indexOf(0x0a, start);
-  const cr = bytes.indexOf(0x0d, start);
-  if (cr >= 0 && (lf < 0 || cr < lf - 1)) return cr + 1;
-  return lf < 0 ? bytes.length : lf + 1;
-}
-
-function lineAt(text: string, offset: number): number {
-  return text.slice(0, offset).split(/\r\n?|\n/).length;
 }
 
 const MISLEADING_CHARACTERS: readonly (readonly [RegExp, string])[] = [

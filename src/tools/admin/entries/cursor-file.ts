@@ -24,7 +24,8 @@ export async function readCursorFile(path: string): Promise<SavedCursor | undefi
     if (typeof saved.consumer === 'string') return saved;
   } catch (error) {
     if (errnoOf(error) === 'ENOENT') return undefined;
-    cause = error;
+    // The parser quotes the file, which may have secrets if the path is wrong.
+    if (!(error instanceof SyntaxError)) cause = error;
   }
   const fix = 'Check the path. With a new file, the export starts from a full copy.';
   throw badOption(`${path} cannot be read as a cursor file`, fix, cause);

@@ -120,8 +120,8 @@ describe('an error names its line', () => {
     ['{"key":"a","items":[]}', /jsonl:2: "items" need a "type"/],
     ['{"key":"a","type":"zset","items":[["b","nan"]]}', /jsonl:2: .* is no item of a zset/],
     ['{"key":"a","type":"stream","items":[{"kind":"entry","id":"1-0"}]}', /no item of a stream/],
-    ['\x1b[2J', /jsonl:2: an entry must begin with \{, not with \\x1b/],
-    ['key;value', /jsonl:2: an entry must begin with \{, not with key/],
+    ['\x1b[2J', /jsonl:2: an entry must begin with \{$/],
+    ['key;value', /jsonl:2: an entry must begin with \{$/],
   ];
   for (const [json, message] of cases) {
     it(JSON.stringify(json), () => {

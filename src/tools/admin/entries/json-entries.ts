@@ -8,7 +8,6 @@
 // another name.
 
 import { isUtf8 } from 'node:buffer';
-import { escapeControls } from '../../../base/byte-text.ts';
 import { COLLECTION_TYPES, isCollectionType } from '../../../base/data-types.ts';
 import { badOption, messageOf } from '../../../base/errors.ts';
 import { ITEM_FORMATS } from '../../../server/export-format/json-items.ts';
@@ -125,8 +124,9 @@ export function parseJson(json: Buffer, where: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    const cause = escapeControls(messageOf(error));
-    throw badOption(`${where}: invalid JSON: ${excerpt(json)}`, FIX, cause);
+    // The text is not quoted, because it may have secrets if the path is wrong.
+    const [position = ''] = / at position \d+/.exec(messageOf(error)) ?? [];
+    throw badOption(`${where}: invalid JSON${position}`, FIX);
   }
 }
 

@@ -5,7 +5,6 @@
 // The splitter limits the size, depth and number of values of an object before JSON.parse sees it.
 
 import { badOption } from '../../../base/errors.ts';
-import { excerpt } from './omissions.ts';
 
 export interface RawJsonObject {
   readonly json: Buffer;
@@ -132,9 +131,8 @@ export class JsonSplitter {
     } else if (byte === ARRAY && !this.#isInArray) this.#isInArray = true;
     else if (byte === ARRAY_END && this.#isInArray) this.#isInArray = false;
     else if (!BETWEEN.has(byte)) {
-      const [rest = ''] = piece.toString('latin1', at, at + 80).split(/[\r\n]/, 1);
-      const shown = excerpt(Buffer.from(rest, 'latin1'));
-      throw this.#syntaxError(this.#line, `an entry must begin with {, not with ${shown}`);
+      // The text is not quoted, because it may have secrets if the path is wrong.
+      throw this.#syntaxError(this.#line, 'an entry must begin with {');
     }
   }
 

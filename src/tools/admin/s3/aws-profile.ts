@@ -152,10 +152,8 @@ function readSections(path: string, mayBeDenied: boolean): Sections | undefined 
     const errno = errnoOf(error);
     if (errno === 'ENOENT' || errno === 'ENOTDIR') return undefined;
     if (mayBeDenied && (errno === 'EACCES' || errno === 'EPERM')) return undefined;
-    // The error for a wrong encoding quotes a line, which may contain the secret.
-    const why = errno === 'BAD_OPTION' ? 'it is not UTF-8 text' : messageOf(error);
     const fix = 'Correct the file, or set AWS_SHARED_CREDENTIALS_FILE or AWS_CONFIG_FILE.';
-    throw badOption(`cannot read ${path}: ${why}`, fix);
+    throw badOption(`cannot read ${path}: ${messageOf(error)}`, fix);
   }
 }
 

@@ -80,7 +80,8 @@ export function defineConfig(command: Command): void {
       const placed = join.length > 0 && !isListed ? undefined : new PlacedTopology(topology);
       const { clusterId, keyspaces } = placed ?? topology;
       const settings = [...configuration.settings].map(([name, { value, from }]) => {
-        return { name, value, from: from.replace(`${name} in `, '') };
+        const shown = name === 'scale-webhook' ? hidePath(value) : value;
+        return { name, value: shown, from: from.replace(`${name} in `, '') };
       });
       const merges = await checkMergeFunctionsAlone(mergesOf(topology));
       await checkFiles(processes);
@@ -100,6 +101,11 @@ export function defineConfig(command: Command): void {
 /** Returns the configuration of each process of a node. Throws BAD_OPTION. */
 function listProcesses(config: NodeConfig): NodeConfig[] {
   return config.processes === 1 ? [config] : processConfigs(config, listWantedProcesses(config));
+}
+
+/** The path and the query of a webhook may have a token. */
+function hidePath(url: string): string {
+  return `${new URL(url).origin}/…`;
 }
 
 /** Returns the settings with which a node would start. */
