@@ -276,7 +276,7 @@ export class SimCluster {
     const newcomer = member(name, dataCenter);
     this.#world.network.geography.place(name, newcomer.dataCenter);
     const outcome = await this.change((known) => {
-      const rules = { release: this.release, topology: viaNode?.topology ?? this.#topology };
+      const rules = { topology: viaNode?.topology ?? this.#topology };
       const old = known.members.find((each) => each.name === replaces);
       const isLeft = old === undefined || !isPresent(old);
       return isLeft

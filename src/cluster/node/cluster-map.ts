@@ -12,7 +12,6 @@ import {
 } from '../../base/ids.ts';
 import type { LinkFault } from '../../base/link-fault.ts';
 import { isSameMachine, machineOf } from '../../base/process-names.ts';
-import { ACTIVE_ACTIVE_RELEASE, formatRelease } from '../../base/release.ts';
 import type { SlotSet, SlotSpan } from '../../base/slot-set.ts';
 import { actorOf, compareDots } from '../../dynamo/causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../../dynamo/causality/version-vector.ts';
@@ -22,7 +21,6 @@ import type { GossipPreset } from '../../dynamo/membership/gossip-preset.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import type { ClusterView, OtherSide } from '../../dynamo/protocol/cluster-view.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
-import { keyspaceAt } from '../../dynamo/protocol/keyspace.ts';
 import { clusterTagOf } from '../../dynamo/protocol/wire/wire.ts';
 import { findRecord } from '../topology/keyspace-records.ts';
 import { MemberReleases } from '../topology/member-releases.ts';
@@ -288,12 +286,6 @@ export class ClusterMap implements ClusterView {
   refuseOverruled(number: KeyspaceNumber): void {
     if (!this.isOverruled(number)) return;
     const { name } = this.keyspace(number);
-    if (this.#awaitsRelease(number)) {
-      const release = formatRelease(ACTIVE_ACTIVE_RELEASE);
-      const why = `keyspace "${name}" is active-active, and needs release ${release} on all nodes`;
-      const fix = 'Nothing was done. Start the nodes that have never run, and upgrade the others.';
-      throw new KvorumError('NOT_ENOUGH_REPLICAS', why, fix);
-    }
     const others = this.fingerprints.linearizableOn(number).map(this.nameOf, this).join(', ');
     const self = this.nameOf(this.self);
     const where = `on ${others}, but not on ${self}, which therefore rejects requests for it`;
@@ -304,14 +296,7 @@ export class ClusterMap implements ClusterView {
 
   isOverruled(number: KeyspaceNumber): boolean {
     const { overruled } = this.fingerprints;
-    return (overruled.size > 0 && overruled.has(number)) || this.#awaitsRelease(number);
-  }
-
-  /** A configuration can define an active-active keyspace before the cluster has its release. */
-  #awaitsRelease(number: KeyspaceNumber): boolean {
-    if (this.topology.release >= ACTIVE_ACTIVE_RELEASE) return false;
-    const keyspace = keyspaceAt(this.topology.configured, number);
-    return keyspace?.isActiveActive === true && !this.hasRelease(ACTIVE_ACTIVE_RELEASE);
+    return overruled.size > 0 && overruled.has(number);
   }
 
   fallbacks(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {

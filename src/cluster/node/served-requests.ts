@@ -59,8 +59,6 @@ export const NOTHING_SERVED: ServedRequests = { ...REFUSED, majority: REFUSED, h
 export interface MemberView {
   /** The data center in which requests arrive; `local-quorum` refers to it. */
   readonly home: string;
-  /** Whether `local-quorum` always needs a local majority there, as in release 0.6.0. */
-  readonly needsLocalMajority?: boolean;
   dataCenterOf(member: MemberIndex): string;
   isAlive(member: MemberIndex): boolean;
   /** Whether the disk of a live member accepts writes. */
@@ -137,8 +135,8 @@ class Outcomes {
   }
 
   add(layout: Layout, keyspace: Keyspace, view: MemberView): void {
-    const readRequirement = findRequirement(keyspace, 'R', view);
-    const writeRequirement = findRequirement(keyspace, 'W', view);
+    const readRequirement = defaultRequirement(keyspace, 'R', view.home);
+    const writeRequirement = defaultRequirement(keyspace, 'W', view.home);
     const needed = majority(keyspace.n);
     for (const list of layout.listsOf(keyspace)) {
       // Only primaries count for reads: a fallback has only what was written since it took over,
@@ -178,11 +176,6 @@ class Outcomes {
 
 function extentsOf({ reads, writes }: Record<keyof Extents, readonly boolean[]>): Extents {
   return { reads: extentOf(reads), writes: extentOf(writes) };
-}
-
-function findRequirement(keyspace: Keyspace, letter: 'R' | 'W', view: MemberView) {
-  const need = defaultRequirement(keyspace, letter, view.home);
-  return view.needsLocalMajority ? need?.map(({ orMajority: _, ...clause }) => clause) : need;
 }
 
 /** A quorum within one data center may lack a majority (log/leader/replica-reads/). */

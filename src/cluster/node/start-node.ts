@@ -1,7 +1,6 @@
 // Opens the data directory of a node, loads its state, and starts the node.
 
 import type { Host } from '../../base/host/host.ts';
-import { PREFIX_INDEX_RELEASE } from '../../base/release.ts';
 import { BackgroundBudget } from '../../dynamo/admission/background-budget.ts';
 import { GOSSIP_PRESETS } from '../../dynamo/membership/gossip-preset.ts';
 import { outlastGrants } from '../../dynamo/replication/replica/replica-state.ts';
@@ -20,15 +19,12 @@ const REQUEST_TIMEOUT_MS = 3_000;
 
 /** Starts a node. Rejects with the errors of Engine, Network.open and ClusterMap. */
 export async function startNode(host: Host, options: NodeOptions): Promise<Node> {
-  const { topology: configured, self, release } = options;
+  const { topology: configured, self, release, holdsUpgrade } = options;
   const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
   const owner = { clusterId: configured.clusterId, nodeId: self };
   if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
   const paced = { ...host, budget: new BackgroundBudget(host.clock, options.moveBytesPerSecond) };
-  // The cluster's release is in the topology, which the engine stores.
-  let map: ClusterMap | undefined;
-  const needsEarlierFormat = () => map?.hasRelease(PREFIX_INDEX_RELEASE) !== true;
-  const storage = { ...options.storage, needsEarlierFormat, retentionAtStart };
+  const storage = { ...options.storage, retentionAtStart };
   const engine = await openEngine(paced, owner, storage);
   const openedMs = host.clock.monotonicMs();
   try {
@@ -37,9 +33,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const known = { directory: engine.identity, joined: options.clusterUuid };
     const topology = await loadTopology(engine, configured);
     const { clock, random } = host;
-    // A single node uses its release without recording it, so only its files tell that it has.
-    const holdsUpgrade = options.holdsUpgrade === true && !engine.hasNewestFormat();
-    map = new ClusterMap({ topology, self, clock, random, preset, holdsUpgrade, release });
+    const map = new ClusterMap({ topology, self, clock, random, preset, holdsUpgrade, release });
     map.time.recordStoredTime(engine.newestTime());
     const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
     const context = baseContext(paced, map, engine, requestMs);

@@ -129,7 +129,7 @@ export interface SelfReport {
   readonly conditions: number;
   /** The node numbers of up to BROKEN_LINKS_MAX running members with which it exchanges no data. */
   readonly brokenLinks: readonly number[];
-  /** Names the search index of a condition. It is lost when a node of 0.6.0 passes it on. */
+  /** Names the search index of a condition. */
   readonly indexChecksum?: number;
   /** The data centers that are behind the member's writes; absent if none is. */
   readonly lags?: readonly ReportedLag[];

@@ -7,7 +7,7 @@ export interface ListedKeyspace {
   readonly name: string;
   readonly keys: number;
   readonly isActiveActive?: true;
-  /** The default time to live of strings. Nodes of 0.6.0 do not list it. */
+  /** The default time to live of strings. */
   readonly ttlMs?: number;
 }
 

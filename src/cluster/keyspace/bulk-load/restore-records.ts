@@ -5,8 +5,8 @@
 //   value   varint time │ bytes source, which is empty after the end │ the flush watermark │
 //           the union of the purge watermarks
 //
-// Release 0.6.0 neither writes nor reads the last field. The flush watermark then stands for it, so
-// every purge since the last flush counts as later than the record.
+// A record that release 0.6.0 has stored lacks the last field. The flush watermark then stands for
+// it, so every purge since the last flush counts as later than the record.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
@@ -31,7 +31,7 @@ export interface RestoreRecord {
   readonly time: HybridTime;
   /** The command's name for the keys that it restores, or ENDED. */
   readonly source: string;
-  /** See DeletesQuery. Members of release 0.6.0 do not send it. */
+  /** See DeletesQuery. The record of an end needs none. */
   readonly purged?: VersionVector;
 }
 

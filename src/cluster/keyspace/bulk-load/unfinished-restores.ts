@@ -7,7 +7,6 @@
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber } from '../../../base/ids.ts';
-import { formatRelease, RESTORE_SURVEY_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
 import {
@@ -113,11 +112,10 @@ export class UnfinishedRestores {
 
   /**
    * The caller must keep purges from beginning, by a load. Rejects with BAD_OPTION if no restore is
-   * unfinished, with NOT_UPGRADED, and with NOT_ENOUGH_REPLICAS.
+   * unfinished, and with NOT_ENOUGH_REPLICAS.
    */
   async survey(keyspace: KeyspaceNumber): Promise<RestoreSurvey> {
     const { view } = this.#context;
-    if (!view.hasRelease(RESTORE_SURVEY_RELEASE)) throw unknownDeletesError();
     const [record] = selectLatest(await this.#readAll([keyspace]));
     if (record === undefined || record.source === ENDED) {
       const why = `no restore into keyspace "${view.keyspace(keyspace).name}" is unfinished`;
@@ -155,7 +153,6 @@ export class UnfinishedRestores {
   /** A watermark that is missing from the result can only make more slots doubtful. */
   async #mergeAllWatermarks(keyspace: KeyspaceNumber): Promise<VersionVector> {
     const { view } = this.#context;
-    if (!view.hasRelease(RESTORE_SURVEY_RELEASE)) return mergeWatermarks(this.#context, keyspace);
     const all = await askLiveMembers(view, (at) => this.#runStep(at, 'read-watermarks', keyspace));
     return all.values().reduce(mergeVectors, EMPTY_VECTOR);
   }
@@ -202,12 +199,4 @@ function selectLatest(reports: RecordsByMember): RestoreRecord[] {
   const records = [...reports.values()].flat();
   records.sort((a, b) => a.time - b.time || a.source.length - b.source.length);
   return [...new Map(records.map((record) => [record.keyspace, record])).values()];
-}
-
-export function unknownDeletesError(): KvorumError {
-  const why =
-    `before all members run release ${formatRelease(RESTORE_SURVEY_RELEASE)}, the cluster cannot ` +
-    'tell which keys were deleted after the interrupted restore';
-  const fix = 'No key was written. Finish the upgrade, or add --missing, which restores them too.';
-  return new KvorumError('NOT_UPGRADED', why, fix);
 }

@@ -1,7 +1,6 @@
 // Each node knows only how far a data center is behind its own writes (data-center-lag.ts). It
 // reports that in its heartbeats, so that any node can tell the largest lag.
 
-import { LAG_REPORT_RELEASE } from '../../../base/release.ts';
 import type { ReportedLag } from '../../../dynamo/membership/gossip-message.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { listDataCenters } from '../../topology/topology.ts';
@@ -21,8 +20,7 @@ export function reportLags(map: ClusterMap, links: readonly DataCenterLink[]): R
 
 /**
  * Returns the largest lag that a running node reports for the data center, in whole seconds. It is
- * undefined instead of 0 while senders cannot report: those of release 0.6.0, or of a data center
- * that is away.
+ * undefined instead of 0 while another data center is away, because its nodes cannot report.
  */
 export function findLagSeconds(map: ClusterMap, name: string): number | undefined {
   const lags = map.present
@@ -35,5 +33,5 @@ export function findLagSeconds(map: ClusterMap, name: string): number | undefine
   if (lags.length > 0) return Math.max(...lags.map(({ seconds }) => seconds));
   const senders = listDataCenters(map.members).filter((each) => each !== name);
   const isAnySilent = senders.some((each) => isDataCenterAway(map, each));
-  return isAnySilent || !map.hasRelease(LAG_REPORT_RELEASE) ? undefined : 0;
+  return isAnySilent ? undefined : 0;
 }

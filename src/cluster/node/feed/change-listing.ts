@@ -2,7 +2,6 @@
 // and former replicas are asked too, so the position of a member does not depend on its slots.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { FEED_PREFIXES_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { mergeVectors, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type { MemberIndex, SlotKey } from '../../../dynamo/protocol/addressing.ts';
@@ -49,10 +48,10 @@ export async function listChanges(
   const { consumer, pass, positions } = cursor;
   const from = pass?.next ?? START;
   const toSlot = Math.min(LAST_SLOT, from.slot + (pass?.slotsAhead ?? LAST_SLOT)) as Slot;
-  const { context, patience, scope } = participants;
+  const { patience, scope } = participants;
   const range = { ...scope, consumer, from, toSlot, count };
   const request =
-    prefixes.length > 1 && context.map.hasRelease(FEED_PREFIXES_RELEASE)
+    prefixes.length > 1
       ? ({ ...range, kind: 'feed-list-prefixes', prefixes } as const)
       : ({ ...range, kind: 'feed-list', prefix } as const);
   const received = new Map<MemberIndex, ListedChanges>();

@@ -5,7 +5,6 @@
 import { printable } from '../../../base/byte-text.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import { FEED_VERSIONS_RELEASE } from '../../../base/release.ts';
 import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
 import { STUB_EXPIRY } from '../../../dynamo/causality/stub.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
@@ -100,8 +99,7 @@ export class KeyEvents {
     this.#selection = selection;
     this.participants = participants;
     this.#options = options;
-    this.#mayAskReplicas =
-      selection.isUrgent === true && participants.context.map.hasRelease(FEED_VERSIONS_RELEASE);
+    this.#mayAskReplicas = selection.isUrgent === true;
     // A wrong expiry would never be corrected, so the clock of one node does not decide it.
     this.#nowMs = Math.max(STUB_EXPIRY + 1, participants.context.view.erasableMs());
   }

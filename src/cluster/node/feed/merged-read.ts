@@ -4,7 +4,6 @@
 // the others send their versions. If a version differs, or if that replica is late, a second round
 // asks all replicas for their objects.
 
-import { FEED_VERSIONS_RELEASE } from '../../../base/release.ts';
 import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT, isBehind } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
@@ -40,9 +39,8 @@ export async function readMerged(
   keys: readonly ChangedKey[],
   { isBulk }: ReadOptions,
 ): Promise<KeyRead[]> {
-  const { map, view } = participants.context;
+  const { view } = participants.context;
   const keyspace = view.keyspace(participants.scope.keyspace);
-  const hasSuppliers = isBulk && map.hasRelease(FEED_VERSIONS_RELEASE);
   participants.checkEpoch();
   const all = keys.map((changed): KeyRead => {
     const replicas = view.replicas(keyspace, changed.slot);
@@ -50,7 +48,7 @@ export async function readMerged(
       changed,
       replicas,
       copies: new Map(),
-      supplier: hasSuppliers ? chooseSupplier(participants, replicas, changed) : undefined,
+      supplier: isBulk ? chooseSupplier(participants, replicas, changed) : undefined,
       merged: EMPTY_OBJECT,
       current: new Set(),
     };

@@ -16,7 +16,6 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Host, Sender, Timer } from '../../../base/host/host.ts';
 import { type Address, uuidFromBytes } from '../../../base/ids.ts';
-import { LOSS_NOTICE_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
 import {
@@ -242,7 +241,7 @@ export class AddressGuard {
   notifyLostMember(header: FrameHeader, address: Address): void {
     const { map } = this.#dependencies;
     const member = map.memberNumbered(header.sender) as MemberIndex;
-    if (map.isFar(member) && header.release >= LOSS_NOTICE_RELEASE && this.#standing === 'member') {
+    if (map.isFar(member) && this.#standing === 'member') {
       const { peerAddress } = map.members[member] as ClusterMember;
       const members = [{ number: header.sender, peerAddress, isUp: false, seen: NO_DISK_STATE }];
       this.#notify(header, address, { standing: 'survivor', members });

@@ -2,13 +2,8 @@
 // Aliases are resolved here, and nowhere else.
 
 import { KvorumError } from '../../../base/errors.ts';
-import { formatRelease, SCHEMA_RELEASE } from '../../../base/release.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
-import {
-  findReleaseOfDefinition,
-  parseRecordedDefinition,
-} from '../../../parts/search/definition.ts';
 import { type IndexRecord, isKnownAs } from '../../topology/index-records.ts';
 import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
@@ -17,12 +12,6 @@ import type { SearchDependencies } from './search-context.ts';
 /** What the encoding adds to a word. */
 const WORD_OVERHEAD_BYTES = 3;
 
-const NOT_UPGRADED = new KvorumError(
-  'NOT_UPGRADED',
-  `an alias, a GEO field, or an added field that is named like an option needs release ` +
-    `${formatRelease(SCHEMA_RELEASE)} on all nodes`,
-  'Upgrade the remaining nodes.',
-);
 const TOO_MANY = new KvorumError(
   'VALUE_TOO_LARGE',
   `the definitions of all indexes would exceed ${DEFINITIONS_BYTES_MAX} bytes`,
@@ -95,8 +84,8 @@ export class IndexDefinitions {
   }
 
   /**
-   * Changes the indexes of a database in one step. Rejects with NOT_UPGRADED, NO_SUCH_KEYSPACE,
-   * VALUE_TOO_LARGE, and the errors of `change`.
+   * Changes the indexes of a database in one step. Rejects with NO_SUCH_KEYSPACE, VALUE_TOO_LARGE,
+   * and the errors of `change`.
    */
   async updateAllIn(database: number, change: Change): Promise<void> {
     const { map } = this.#dependencies;
@@ -108,7 +97,6 @@ export class IndexDefinitions {
       if (added.length === 0 && after.length === before.length) return all;
       const next = [...all.filter((each) => each.database !== database), ...after];
       if (added.length === 0) return next;
-      if (!map.hasRelease(SCHEMA_RELEASE) && added.some(needsSchemaRelease)) throw NOT_UPGRADED;
       findKeyspace(map.topology.served, String(database));
       if (countDefinitionBytes(next) > DEFINITIONS_BYTES_MAX) throw TOO_MANY;
       return next;
@@ -144,11 +132,6 @@ export class IndexDefinitions {
 
 function hasName(record: IndexRecord, { database, name }: IndexName): boolean {
   return record.database === database && isKnownAs(record, name);
-}
-
-function needsSchemaRelease({ aliases, words }: IndexRecord): boolean {
-  if (aliases !== undefined) return true;
-  return findReleaseOfDefinition(parseRecordedDefinition(words)) >= SCHEMA_RELEASE;
 }
 
 export function countDefinitionBytes(records: readonly IndexRecord[]): number {

@@ -35,7 +35,6 @@ import type {
   RelayableCall,
 } from '../../../dynamo/protocol/peers.ts';
 import { EnvelopeReader, isEnvelope } from '../../../dynamo/protocol/wire/envelope.ts';
-import { mayRelay } from '../../../dynamo/protocol/wire/relayable.ts';
 import {
   type FrameHeader,
   isBatchAt,
@@ -357,7 +356,7 @@ export class RemotePeers implements Peers, Receiver {
     const { map, clock } = this.#dependencies;
     const alive = members.filter((member) => map.isAlive(member));
     const isRelayed = alive.length > 1 && alive.every((member) => map.isFar(member));
-    if (!isRelayed || this.#endpoint === undefined || !mayRelay(map, call.request)) {
+    if (!isRelayed || this.#endpoint === undefined) {
       this.sendRequest(members, call);
       return;
     }

@@ -2,7 +2,6 @@ import { deepEqual, equal, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { member } from '../../../../sim/cluster/cluster.ts';
 import type { ClusterId } from '../../../base/ids.ts';
-import { STANDBY_RELEASE } from '../../../base/release.ts';
 import { DEFAULT_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
 import { PlacedTopology } from '../placed-topology.ts';
 import { withChangedMember, withReplacedMember } from '../steps.ts';
@@ -17,18 +16,14 @@ const FIRST = new PlacedTopology({
   keyspaces: [DEFAULT_KEYSPACE],
 });
 
-function admit(topology: AgreedTopology, newcomer: ClusterMember, release = STANDBY_RELEASE) {
-  const next = withAdmittedMember(topology, newcomer, { release, topology: FIRST });
+function admit(topology: AgreedTopology, newcomer: ClusterMember) {
+  const next = withAdmittedMember(topology, newcomer, { topology: FIRST });
   return decodeTopology(encodeTopology(next));
 }
 
 function describeNewcomers({ members }: AgreedTopology): string[] {
   return members.slice(3).map(({ membership = 'in', name }) => `${name} ${membership}`);
 }
-
-test('no member stands by while an earlier release could not read that', () => {
-  deepEqual(describeNewcomers(admit(FIRST, member('w1', 'west'), STANDBY_RELEASE - 1)), ['w1 in']);
-});
 
 test('a member stands by with its processes, until it restarts in a data center in use', () => {
   const alone = admit(FIRST, member('w1', 'west'));

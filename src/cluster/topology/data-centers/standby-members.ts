@@ -8,7 +8,6 @@
 
 import { asNodeId, type NodeId } from '../../../base/ids.ts';
 import { machineOf, nameProcess, processNumberOf } from '../../../base/process-names.ts';
-import { STANDBY_RELEASE } from '../../../base/release.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { countHosts } from '../../../dynamo/ring/replica-rule.ts';
 import { withJoinedMember } from '../steps.ts';
@@ -23,8 +22,6 @@ import {
 /** What a join depends on beside the agreed topology. */
 export interface JoinRules {
   readonly topology: { readonly configured: readonly Keyspace[] };
-  /** The cluster's release. */
-  readonly release: number;
 }
 
 /** The hexadecimal digits at the end of an id that tell a node from its lost namesake. */
@@ -36,7 +33,6 @@ export function withAdmittedMember(
   newcomer: ClusterMember,
   rules: JoinRules,
 ): AgreedTopology {
-  if (rules.release < STANDBY_RELEASE) return withJoinedMember(topology, newcomer);
   const freed = withFreedNames(topology, newcomer.dataCenter);
   const id = chooseId(freed, newcomer);
   const next = withJoinedMember(freed, { ...newcomer, id });

@@ -1,5 +1,4 @@
-// The messages with which a data center catches up, so that each copy crosses the link once. They
-// are sent only from CATCH_UP_RELEASE on.
+// The messages with which a data center catches up, so that each copy crosses the link once.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { readVersion, writeVersion } from '../../causality/object-format.ts';
@@ -17,8 +16,6 @@ import {
   U32,
   VARINT,
 } from '../field-codec.ts';
-
-export const CATCH_UP_RELEASE = 7;
 
 export interface OfferedHint extends SlotKey {
   readonly version: ObjectVersion;

@@ -60,7 +60,6 @@ export interface ListChanges extends Omit<ChangeRange, 'prefixes'> {
   readonly prefix: Buffer;
 }
 
-/** Needs FEED_PREFIXES_RELEASE. */
 export interface ListPrefixes extends ChangeRange {
   readonly kind: 'feed-list-prefixes';
 }
@@ -96,7 +95,7 @@ export interface WantedKey extends SlotKey {
   readonly needsValue: boolean;
 }
 
-/** Needs FEED_VERSIONS_RELEASE. Its reply has as many states as the reply to ReadStates. */
+/** Its reply has as many states as the reply to ReadStates. */
 export interface ReadVersions extends InKeyspace {
   readonly kind: 'feed-read-versions';
   readonly keys: readonly WantedKey[];

@@ -5,11 +5,6 @@ import { BOOLEAN } from '../calls/call-codecs.ts';
 import { record, U32, VARINT } from '../field-codec.ts';
 import { GROUP, type GroupId } from '../group-id.ts';
 
-/**
- * From this release on, a grantor revokes a lease before it expires, on which a leaseholder relies.
- */
-export const EXPIRY_NOTICE_RELEASE = 7;
-
 /** Asks another primary of the group for a grant, or for its renewal. Reply: `lease-decided`. */
 export interface GrantRequest {
   readonly kind: 'request-lease';

@@ -67,7 +67,7 @@ export interface UsageRequest extends SharedUsageFields {
 
 export interface UsageReply extends SharedUsageFields {
   readonly kind: 'usage';
-  /** The settings of the limit that CONFIG SET has changed. Release 0.6.0 sends and uses none. */
+  /** The settings of the limit that CONFIG SET has changed. */
   readonly registers: readonly LimitRegister[];
   readonly usages: readonly Usage[];
   /**

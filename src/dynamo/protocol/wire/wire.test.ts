@@ -113,7 +113,7 @@ test('any release survives a frame, in any epoch', async () => {
 });
 
 test('the frames of earlier and later releases are recognized', () => {
-  throws(() => read(frameEndingIn(13, '03')), { message: /older nodes to 0.6.0 first/ });
+  throws(() => read(frameEndingIn(13, '03')), { message: /older nodes to 0.7.0 first/ });
   const releaseOf = (hex: string) => read(frameEndingIn(14, hex)).header.release;
   for (const hex of ['0300', '0304ffdf0057', '0305ffdfa9d73f', '0306ffdfa9d7ffe7']) {
     equal(releaseOf(hex), UNNUMBERED_RELEASE);

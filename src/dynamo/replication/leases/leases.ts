@@ -10,11 +10,10 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { GroupId } from '../../protocol/group-id.ts';
-import {
-  EXPIRY_NOTICE_RELEASE,
-  type GrantRequest,
-  type LeaseReply,
-  type LeaseRequest,
+import type {
+  GrantRequest,
+  LeaseReply,
+  LeaseRequest,
 } from '../../protocol/messages/lease-messages.ts';
 import type { Comparison } from '../repair/comparison.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -36,7 +35,6 @@ export class Leases {
   readonly #dependencies: LeaseDependencies;
   readonly #leaseholder: Leaseholder;
   readonly #grantor: Grantor;
-  #hasReportedRelease = false;
   #isClosed = false;
 
   constructor(context: ReplicationContext, dependencies: LeaseDependencies) {
@@ -45,7 +43,7 @@ export class Leases {
     const isReady = (group: GroupLease) => this.#isReady(group);
     this.#leaseholder = new Leaseholder(context, { comparison: dependencies.comparison, isReady });
     this.#grantor = new Grantor(context);
-    context.replica.leases.onDemand = (group) => this.#onDemand(group);
+    context.replica.leases.onDemand = (group) => this.#leaseholder.acquire(group);
   }
 
   /** Releases this node's leases, so that no write waits for a node that stops. */
@@ -82,15 +80,6 @@ export class Leases {
   #isKnown({ members }: GroupId, sender: MemberIndex): boolean {
     const { memberCount } = this.#context.view;
     return members.includes(sender) && members.every((member) => member < memberCount);
-  }
-
-  #onDemand(group: GroupLease): void {
-    const { log, view } = this.#context;
-    if (view.hasRelease(EXPIRY_NOTICE_RELEASE)) this.#leaseholder.acquire(group);
-    else if (!this.#hasReportedRelease) {
-      this.#hasReportedRelease = true;
-      log.info('no read leases until all members are upgraded', {});
-    }
   }
 
   /** Whether this node may hold or grant the lease: all members are well, and nothing moves. */

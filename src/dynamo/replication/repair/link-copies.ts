@@ -4,11 +4,7 @@
 import { logIfBug } from '../../../base/host/host.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { areLocal, type ClusterView } from '../../protocol/cluster-view.ts';
-import {
-  CATCH_UP_RELEASE,
-  type CatchUpReply,
-  type ObjectsRequest,
-} from '../../protocol/messages/catch-up-messages.ts';
+import type { CatchUpReply, ObjectsRequest } from '../../protocol/messages/catch-up-messages.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import { callPeer, type PeerResponse, type RelayableCall } from '../../protocol/peers.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
@@ -20,9 +16,9 @@ import { ITEMS_PER_REQUEST, TickBatches } from './tick-batches.ts';
 const REPLY_BYTES_MAX = 256 * 1024;
 const READ_CONCURRENCY = 8;
 
-/** Whether the member is in another data center, and understands catch-up-messages.ts. */
+/** Whether the member is in another data center. */
 export function isAcrossLink(view: ClusterView, member: MemberIndex): boolean {
-  return !areLocal(view, [member]) && view.hasRelease(CATCH_UP_RELEASE);
+  return !areLocal(view, [member]);
 }
 
 interface Fetch {

@@ -13,11 +13,7 @@ import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { listNeighbours } from '../../protocol/cluster-view.ts';
-import {
-  CATCH_UP_RELEASE,
-  type HintVerdict,
-  type OfferedHint,
-} from '../../protocol/messages/catch-up-messages.ts';
+import type { HintVerdict, OfferedHint } from '../../protocol/messages/catch-up-messages.ts';
 import { callPeer } from '../../protocol/peers.ts';
 import { readVersionBytes } from '../fast-path/reads/read-responder.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -195,7 +191,7 @@ export class LinkHints {
 
   #mayOffer(at: KeyAt): boolean {
     const { view } = this.#context;
-    return view.hasRelease(CATCH_UP_RELEASE) && this.#listReplicas(at).includes(view.self);
+    return this.#listReplicas(at).includes(view.self);
   }
 
   #mayDeliver({ at, target }: Hint): boolean {

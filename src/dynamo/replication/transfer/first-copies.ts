@@ -8,7 +8,6 @@
 // slot's list, so no nodes wait for each other.
 
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
-import { FIRST_COPY_RELEASE } from '../../../base/release.ts';
 import type { SlotSet } from '../../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -19,7 +18,7 @@ export function divideFirstCopy(
   keyspace: KeyspaceNumber,
 ): Map<MemberIndex, SlotSet> {
   const shares = new Map<MemberIndex, SlotSet>();
-  if (!view.isMigrating || !view.hasRelease(FIRST_COPY_RELEASE)) return shares;
+  if (!view.isMigrating) return shares;
   const near = Array.from({ length: view.memberCount }, (_, at) => at).filter((member) => {
     return view.dataCenterOf(member) === view.dataCenterOf(view.self);
   });

@@ -10,7 +10,6 @@ import { assert } from '../../../base/assert.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { ERASED_TIME_RELEASE } from '../../../base/release.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { positionIn, termOf } from '../../../dynamo/causality/position.ts';
 import {
@@ -334,9 +333,8 @@ export class Participation implements OpenTransactions {
     const purgedTime = reads.purgedTimeOf(record);
     const waiters = run.describeWaiters(record.name);
     const key = { obstacle: undefined, waiters, unreachableHome: undefined, object, purgedTime };
-    const { context, writeTimes } = this.#leader;
-    if (known.siblings.length > 0 || !context.view.hasRelease(ERASED_TIME_RELEASE)) return key;
-    return { ...key, erasedTime: reads.erasedTimeOf(record, writeTimes) };
+    if (known.siblings.length > 0) return key;
+    return { ...key, erasedTime: reads.erasedTimeOf(record, this.#leader.writeTimes) };
   }
 
   #executes(slot: Slot): boolean {

@@ -8,7 +8,6 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { HOME_CHECK_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex, SlotKey } from '../../../dynamo/protocol/addressing.ts';
 import type { CheckRequest } from '../../../dynamo/protocol/messages/log-messages.ts';
 import type { Reply } from '../../../dynamo/protocol/messages/messages.ts';
@@ -55,7 +54,6 @@ export class HomeChecks {
     const { view } = context;
     const home = view.dataCenterOf(view.self);
     if (view.dataCenterOf(member) === home || view.isMigrating) return undefined;
-    if (!view.hasRelease(HOME_CHECK_RELEASE)) return undefined;
     // A node that relays commands knows neither their keys nor when they have arrived.
     if (proposals.some((each) => each.origin !== undefined || each.home !== home)) return undefined;
     const need = requirementOfHomeCheck({ context, group }, view.keyspace(group.id.keyspace), home);

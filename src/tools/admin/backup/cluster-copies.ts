@@ -8,10 +8,7 @@ import { type ErrorCode, hasCode, KvorumError } from '../../../base/errors.ts';
 import { splitAddress } from '../../../base/ids.ts';
 import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
-import {
-  type RestoreSurvey,
-  unknownDeletesError,
-} from '../../../cluster/keyspace/bulk-load/unfinished-restores.ts';
+import type { RestoreSurvey } from '../../../cluster/keyspace/bulk-load/unfinished-restores.ts';
 import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
 import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
@@ -198,13 +195,9 @@ export class ClusterCopies {
   /** Rejects like UnfinishedRestores.survey(). */
   async surveyRestore(keyspace: string): Promise<RestoreSurvey> {
     const path = `${RESTORES}/${encodeURIComponent(keyspace)}`;
-    try {
-      const { dated, doubtful, time } = await this.#json<RestoreSurveyResponse>('GET', path);
-      const decode = (bits: string) => SlotSet.ofBits(Buffer.from(bits, 'base64'));
-      return { time, dated: decode(dated), doubtful: decode(doubtful) };
-    } catch (error) {
-      throw isUnknownRoute(error) ? unknownDeletesError() : error;
-    }
+    const { dated, doubtful, time } = await this.#json<RestoreSurveyResponse>('GET', path);
+    const decode = (bits: string) => SlotSet.ofBits(Buffer.from(bits, 'base64'));
+    return { time, dated: decode(dated), doubtful: decode(doubtful) };
   }
 
   async beginRestore(sources: ReadonlyMap<string, string>): Promise<void> {
@@ -302,11 +295,6 @@ export class ClusterCopies {
       }
     }
   }
-}
-
-/** Whether the node runs an earlier release, which lacks the route of the request. */
-function isUnknownRoute(error: unknown): boolean {
-  return hasCode(error, 'BAD_OPTION') && error.message.includes('runs a release that');
 }
 
 export function isTransient(error: unknown): boolean {

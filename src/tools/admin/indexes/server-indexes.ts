@@ -1,5 +1,5 @@
 // Asks a server for the search indexes of a database. Kvorum returns their definitions as they are.
-// For Redis and for Kvorum 0.6.0, they are derived from FT.INFO.
+// For Redis, they are derived from FT.INFO.
 
 import { escapeControls, toBytes } from '../../../base/byte-text.ts';
 import { hasCode } from '../../../base/errors.ts';

@@ -25,7 +25,7 @@ const DETAIL_COLUMNS: readonly Column<DataCenterRow>[] = [
   { title: 'Serves', text: ({ serves }) => serves ?? UNKNOWN },
 ];
 
-/** A cluster with one data center reports only its members, and so does a node of release 0.6.0. */
+/** A cluster with one data center reports only its members. */
 export function listDataCenterRows({
   dataCenters,
   members,

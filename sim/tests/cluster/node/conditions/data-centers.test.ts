@@ -2,7 +2,6 @@
 
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { LOCAL_SPARE_RELEASE } from '../../../../../src/base/release.ts';
 import type { ConditionKind } from '../../../../../src/cluster/node/conditions/condition.ts';
 import type { Extent } from '../../../../../src/cluster/node/served-requests.ts';
 import {
@@ -166,15 +165,6 @@ test('every node knows the lag that one node has, and lists it if it lasts', asy
   equal(findCondition(sim, 'n2', 'data-center-lag'), undefined);
 });
 
-test('the lag is unknown, not 0, while members of release 0.6.0 do not report it', async () => {
-  const sim = await begin({ sites: { east: 2, west: 1 }, cluster: { release: 6 } });
-  const shown = sim.node('n1').dataCenters();
-  deepEqual(
-    shown.map(({ lagSeconds, serves }) => [lagSeconds, serves]),
-    Array(2).fill([undefined, 'all commands']),
-  );
-});
-
 test('the advice gives up all absent data centers, and names what only they had', async () => {
   const near = { ...DEFAULT_KEYSPACE, n: 5, r: 3, w: 3, copies: { east: 2, west: 2, north: 1 } };
   const far = { ...SIBLINGS_KEYSPACE, n: 2, copies: { west: 2 } };
@@ -224,17 +214,6 @@ test('a node may not stop if that leaves only plain strings', async () => {
   await sim.bringBack([first, second], 'crash');
   await sim.converge();
   await sim.world.pollUntil(() => sim.node(asked).members.adviceToStop(other).isSafe, 30_000);
-});
-
-test('a node may not stop while its only neighbour runs a release that needs it', async () => {
-  const cluster = { release: LOCAL_SPARE_RELEASE - 1 };
-  const sim = await begin({ sites: { east: 2, west: 2 }, cluster });
-  sim.cluster.release = LOCAL_SPARE_RELEASE;
-  await sim.cutOff(['n1'], 'crash');
-  await sim.bringBack(['n1'], 'crash');
-  const { members } = sim.node('n1');
-  await sim.world.pollUntil(() => members.adviceToStop('n2').isSafe, 30_000);
-  for (const name of ['n1', 'n3']) match(members.adviceToStop(name).why ?? '', /too few replicas/);
 });
 
 test('the metrics and INFO name the data centers', async () => {

@@ -4,7 +4,6 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../../../../../src/base/errors.ts';
-import { CURSOR_RELEASE } from '../../../../../src/base/release.ts';
 import { CURSORS_MAX } from '../../../../../src/redis/server-state/open-cursors.ts';
 import { ReplyError, type Value } from '../../../../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
@@ -163,15 +162,6 @@ test('another node passes on a row that fits into a frame, and refuses a larger 
   const { id, reply } = await readThrough('n2', 210);
   match(String(reply), /cannot be read through another node/);
   match(String(await send('n1', `FT.CURSOR READ docs ${id}`)), /^Cursor not found/);
-});
-
-test('until the upgrade is complete, only the node of a cursor serves it', async () => {
-  const { send, openCursor } = await begin({ release: CURSOR_RELEASE - 1 });
-  const id = await openCursor(CURSOR);
-  for (const action of ['READ', 'DEL']) {
-    match(String(await send('n2', `FT.CURSOR ${action} docs ${id}`)), /upgrade of the cluster/);
-  }
-  deepEqual(await send('n1', `FT.CURSOR READ docs ${id}`), [[1, ['__key', 'doc:2']], id]);
 });
 
 test('a user sees nothing of the keys that it may not read', async () => {

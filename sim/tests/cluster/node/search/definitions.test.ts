@@ -3,10 +3,8 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../../../../../src/base/errors.ts';
-import { SCHEMA_RELEASE } from '../../../../../src/base/release.ts';
 import { withoutKeyspace } from '../../../../../src/cluster/topology/keyspace-steps.ts';
 import { findKeyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
-import type { ReplyError } from '../../../../cluster/redis-client.ts';
 import {
   beginSearch,
   CREATE,
@@ -157,29 +155,6 @@ test('a node that is cut off denies no index that it may have missed', async () 
   world.network.rejoin('n3');
   await scenario.waitForMembers();
   deepEqual(keysOf(await scenario.sendAll('n3', [queryOf('*', 'second')])), ['doc:1', 'doc:2']);
-});
-
-test('what release 0.6.0 cannot read is refused until all nodes are upgraded', async () => {
-  const { scenario, find } = await beginSearch(3, { release: SCHEMA_RELEASE - 1 });
-  for (const line of [
-    'FT.ALIASADD shop docs',
-    'FT.ALIASUPDATE shop docs',
-    'FT.ALTER docs SCHEMA ADD sortable TAG',
-    'FT.ALTER docs SCHEMA ADD place GEO',
-    'FT.CREATE other SCHEMA place GEO',
-    'FT.CREATE other SCHEMA title TEXT SCHEMA ADD weight NUMERIC',
-  ]) {
-    match(await scenario.errorOf('n1', ...line.split(' ')), /0\.7\.0 on all.*\[NOT_UPGRADED\]$/);
-  }
-  const write = ['HSET', 'doc:3', 'color', 'red'];
-  const addAlias = ['FT.ALIASADD', 'shop', 'docs'];
-  const reply = await scenario.sendAll('n1', [['MULTI'], write, addAlias, ['EXEC']]);
-  match((reply as ReplyError).text, /^EXECABORT/);
-  deepEqual(await find('n2'), ['doc:1', 'doc:2']);
-  // After a NUMERIC field, release 0.6.0 also reads this name as a field.
-  equal(await scenario.send('n1', 'FT.ALTER', 'docs', 'SCHEMA', 'ADD', 'weight', 'NUMERIC'), 'OK');
-  const words = [...CREATE.slice(1), 'weight', 'NUMERIC'];
-  deepEqual(await scenario.send('n3', 'KV.INDEXES'), [[words, []]]);
 });
 
 test('the definitions of all indexes have a limit', async () => {

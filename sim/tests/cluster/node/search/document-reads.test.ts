@@ -2,7 +2,6 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { FEED_VERSIONS_RELEASE } from '../../../../../src/base/release.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
 import type { FeedRequest } from '../../../../../src/dynamo/protocol/messages/feed-messages.ts';
 import { isPage } from '../../../../../src/dynamo/protocol/page-keys.ts';
@@ -97,15 +96,6 @@ test('a build goes on if the replica that supplies the documents hangs', async (
   const endMs = world.nowMs + REQUEST_MS;
   equal((await find('n2')).length, DOCUMENTS + 2);
   ok(hold.count > 0 && world.nowMs < endMs, 'no request has timed out');
-});
-
-test('the previous release is asked for whole objects, and its leaders for pages', async (t) => {
-  const { nodeOf, fill, find } = await beginSearch(3, { release: FEED_VERSIONS_RELEASE - 1 });
-  await fill(20, 3_000);
-  const [sent] = countValues(t, [nodeOf('n3')]);
-  const chunkCount = countChunks(t, nodeOf('n2'));
-  equal((await find('n2')).length, 22);
-  deepEqual([sent?.kinds.has('feed-read-versions'), chunkCount()], [false, 20]);
 });
 
 for (const paused of ['n1', 'n3']) {

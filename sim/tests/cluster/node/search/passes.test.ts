@@ -2,7 +2,6 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { FEED_PREFIXES_RELEASE } from '../../../../../src/base/release.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
 import type { FeedRequest } from '../../../../../src/dynamo/protocol/messages/feed-messages.ts';
 import { REQUEST_MS } from '../../../../cluster/cluster.ts';
@@ -88,20 +87,6 @@ test('the copy of an index with several prefixes lists only their keys', async (
   await scenario.send('n1', ...'FT.CREATE two PREFIX 2 a: z: SCHEMA color TAG'.split(' '));
   deepEqual(await scenario.send('n1', 'FT.SEARCH', 'two', '*', 'LIMIT', 0, 0), [keys.length]);
   deepEqual([work.listedKeys, work.readKeys], [keys.length, keys.length]);
-});
-
-test('the previous release is asked for one prefix, which all indexes have', async (t) => {
-  const options = { release: FEED_PREFIXES_RELEASE - 1 };
-  const { scenario, nodeOf, find } = await beginSearch(3, options);
-  const { mock } = t.mock.method(nodeOf('n2').feed.member, 'respond');
-  await scenario.send('n1', ...createIndex('second', 'dog:'));
-  await scenario.sendAll('n1', [queryOf('*', 'second')]);
-  for (const key of ['dog:1', 'dot:1', 'doc:3']) await scenario.send('n3', 'HSET', key, 'color', 1);
-  deepEqual(await find('n1'), ['doc:1', 'doc:2', 'doc:3']);
-  deepEqual(keysOf(await scenario.sendAll('n1', [queryOf('*', 'second')])), ['dog:1']);
-  const requests = mock.calls.map(({ arguments: [request] }) => request);
-  ok(requests.every(({ kind }) => kind !== 'feed-list-prefixes'));
-  equal(String(requests.findLast((each) => each.kind === 'feed-list')?.prefix), 'do');
 });
 
 for (const slow of ['n1', 'n2', 'n3']) {

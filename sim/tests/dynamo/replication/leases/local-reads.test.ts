@@ -4,7 +4,6 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LeaseCounters } from '../../../../../src/dynamo/protocol/fast-path-counters.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
-import { EXPIRY_NOTICE_RELEASE } from '../../../../../src/dynamo/protocol/messages/lease-messages.ts';
 import { ReplyError, type Value } from '../../../../cluster/redis-client.ts';
 import { type Cost, CostScenario } from '../../../../scenarios/test-cost-scenario.ts';
 import { LeaseScenario } from '../../../../scenarios/test-lease-scenario.ts';
@@ -142,7 +141,6 @@ const WITHOUT_LEASES = {
   'a strict keyspace': { keyspaces: [{ ...DEFAULT_KEYSPACE, isSloppy: false }] },
   'a linearizable keyspace': { keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true }] },
   'a cluster in two data centers': { dataCenters: ['east', 'east', 'west'] },
-  'a cluster with an earlier release': { release: EXPIRY_NOTICE_RELEASE - 1 },
 };
 
 for (const [name, options] of Object.entries(WITHOUT_LEASES)) {

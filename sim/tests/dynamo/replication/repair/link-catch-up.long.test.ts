@@ -342,16 +342,3 @@ test('a read repair crosses once, and reaches all replicas there', async () => {
   );
   await sim.world.settle(sim.cluster.closeAll());
 });
-
-test('a cluster that may have nodes of 0.6.0 catches up with their messages', async () => {
-  const catchUp = await new CatchUp({ ...FEW_HINTS, cluster: { release: 6 } }).start();
-  await catchUp.cut();
-  await catchUp.set('n1');
-  await catchUp.expectOneCrossing(undefined, 20);
-  const kinds = [...catchUp.sim.crossings.keys()].map((name) => name.split(' ')[1] as string);
-  deepEqual(
-    kinds.filter((kind) => /offer-hints|read-objects|request-turn/.test(kind)),
-    [],
-  );
-  ok(kinds.includes('relay'));
-});

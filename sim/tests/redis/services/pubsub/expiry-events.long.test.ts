@@ -143,7 +143,7 @@ const ROUTINES: Record<string, Routine> = {
     keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }],
     run: (s) => s.world.runFor(2_000),
   },
-  'the cluster runs the previous release': { release: 6, run: (s) => s.world.runFor(2_000) },
+  'the cluster runs the previous release': { release: 7, run: (s) => s.world.runFor(2_000) },
   "the leader's clock is behind": {
     async run({ world }) {
       world.node('n1').quartz.jump(-2_000);

@@ -30,12 +30,7 @@ import type { ClusterMap } from '../../cluster-map.ts';
 import type { ChangeOutcome, MemberChanges } from '../members/member-changes.ts';
 import { DataCenterChanges } from './data-center-changes.ts';
 import { findErasing } from './keyspace-eraser.ts';
-import {
-  describeRisks,
-  describeUnsafeChange,
-  refuseBeforeUpgrade,
-  refuseTooFewHosts,
-} from './keyspace-guard.ts';
+import { describeRisks, describeUnsafeChange, refuseTooFewHosts } from './keyspace-guard.ts';
 import { type ChangeOptions, type KeyspacePlan, refuseUnconfirmed } from './keyspace-plan.ts';
 
 export interface KeyspaceReport extends Keyspace {
@@ -178,7 +173,7 @@ export class KeyspaceChanges {
 
   /**
    * Changes a keyspace. Rejects with NO_SUCH_KEYSPACE, BAD_OPTION, CONFIRMATION_REQUIRED,
-   * PLACEMENT_IMPOSSIBLE, LEVEL_IMPOSSIBLE, NOT_UPGRADED, NO_ANSWER, or the errors of `change`.
+   * PLACEMENT_IMPOSSIBLE, LEVEL_IMPOSSIBLE, NO_ANSWER, or the errors of `change`.
    */
   async alter(
     name: string,
@@ -228,7 +223,6 @@ export class KeyspaceChanges {
     const { members } = this.#dependencies;
     if (options.isDryRun) await members.surveySizes();
     let keyspace = define();
-    refuseBeforeUpgrade(keyspace, this.#map.release);
     const before = this.#find(keyspace.number);
     const keys = await this.#countIfNeeded(before, keyspace);
     const plan = await this.#plan(before, keyspace, keys);

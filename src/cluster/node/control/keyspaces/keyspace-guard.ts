@@ -6,7 +6,6 @@
 //   everything else                            safe at once, because it applies to later requests
 
 import { KvorumError } from '../../../../base/errors.ts';
-import { ACTIVE_ACTIVE_RELEASE, formatRelease } from '../../../../base/release.ts';
 import {
   databaseOf,
   isPlainDatabase,
@@ -65,13 +64,6 @@ export function refuseTooFewHosts(
   const why = `${n} copies of "${name}" need ${n} hosts, and the cluster has ${hosts}`;
   const fix = 'Nothing was changed. Add nodes first (kvorum start --join), each on its own host.';
   throw new KvorumError('PLACEMENT_IMPOSSIBLE', why, fix);
-}
-
-/** Throws NOT_UPGRADED if the members of `release` could not serve the keyspace. */
-export function refuseBeforeUpgrade({ isActiveActive }: Keyspace, release: number): void {
-  if (!isActiveActive || release >= ACTIVE_ACTIVE_RELEASE) return;
-  const why = `active-active needs release ${formatRelease(ACTIVE_ACTIVE_RELEASE)} on all nodes`;
-  throw new KvorumError('NOT_UPGRADED', why, 'Nothing was changed. Upgrade the remaining nodes.');
 }
 
 interface Circumstances {

@@ -5,7 +5,6 @@
 // nothing yet, counts as down here, although requests are still sent to a suspect node. Neither
 // does a node count that reports an unusable disk, damage, or a broken link to a node that stays.
 
-import { LOCAL_SPARE_RELEASE } from '../../../../base/release.ts';
 import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import { hasVoterMajority } from '../../../topology/topology.ts';
@@ -144,10 +143,7 @@ function isServedBy(map: ClusterMap, alive: ReadonlySet<MemberIndex>): boolean {
   // `local-quorum` needs different replicas in each data center.
   const homes = new Set(map.present.map((member) => map.dataCenterOf(member)));
   return [...homes].every((home) => {
-    const needsLocalMajority = [...alive].some((each) => {
-      return map.dataCenterOf(each) === home && map.releases.isBefore(each, LOCAL_SPARE_RELEASE);
-    });
-    const { reads, writes } = servedRequests(map.topology, { ...view, home, needsLocalMajority });
+    const { reads, writes } = servedRequests(map.topology, { ...view, home });
     return reads === 'all' && writes === 'all';
   });
 }

@@ -1,8 +1,7 @@
 // Builds the frames for members of other data centers, and puts them into envelopes
-// (protocol/wire/envelope.ts) once all members can open those.
+// (protocol/wire/envelope.ts).
 
 import { ByteWriter, copyUnpooled } from '../../../../base/bytes.ts';
-import { ENVELOPE_RELEASE } from '../../../../base/release.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import {
   countFragments,
@@ -42,18 +41,17 @@ export class FarFrames {
 
   /** `epoch` is the epoch by which the messages were routed, however long they have waited. */
   build(receiver: MemberIndex, messages: readonly Buffer[], epoch: number): OutgoingFrame {
-    const { map, nextRequestId, takeFrame } = this.#dependencies;
+    const { nextRequestId, takeFrame } = this.#dependencies;
     for (const message of messages) this.#outbox.addRouted(message, epoch);
     const frame = takeFrame(this.#outbox, receiver);
-    const hasEnvelopes = map.hasRelease(ENVELOPE_RELEASE);
-    if (hasEnvelopes && frame.length > WHOLE_BYTES_MAX) {
+    if (frame.length > WHOLE_BYTES_MAX) {
       return this.#cut(copyUnpooled(frame), nextRequestId());
     }
     const whole = {
       partsLeft: 1,
       takePart: () => {
         whole.partsLeft = 0;
-        return hasEnvelopes ? this.#compress(frame) : frame;
+        return this.#compress(frame);
       },
     };
     return whole;

@@ -16,7 +16,6 @@
 
 import { assert } from '../../../../base/assert.ts';
 import { ByteReader, ByteSpan } from '../../../../base/bytes.ts';
-import { SLOT_DIGEST_RELEASE } from '../../../../base/release.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
 import type { Digest } from '../../../../parts/storage/engine-key.ts';
 import { isMergedFormat, readVersion } from '../../../causality/object-format.ts';
@@ -190,10 +189,10 @@ export class RemoteRead {
   }
 
   #ask(member: MemberIndex, key: KeySpan, wantsValue: boolean): void {
-    const { batchFor, context } = this.#dependencies;
+    const { batchFor } = this.#dependencies;
     const { items, reads } = batchFor(this.primaries.rules, member);
     // The copies of a hot key are in memory.
-    const acceptsDigest = this.#hot === undefined && context.view.hasRelease(SLOT_DIGEST_RELEASE);
+    const acceptsDigest = this.#hot === undefined;
     if (wantsValue && this.#hot !== undefined)
       addConditionalItem(items, key, this.#wanted, this.#known?.version);
     else addReadItem(items, key, wantsValue ? this.#wanted : 'version', acceptsDigest);

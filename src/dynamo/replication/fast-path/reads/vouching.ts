@@ -10,7 +10,6 @@
 // A digest covers what was written, so a node with a damaged file neither offers nor accepts it.
 
 import type { ByteSpan } from '../../../../base/bytes.ts';
-import { SLOT_DIGEST_RELEASE } from '../../../../base/release.ts';
 import type { KeySpan, StoredSpan } from '../../../../parts/storage/engine.ts';
 import type { Digest } from '../../../../parts/storage/engine-key.ts';
 import { digestOfSlot, isSameDigest } from '../../../protocol/key-digest.ts';
@@ -47,12 +46,11 @@ export function mayVouchFor(
  * the copy. A copy in a memtable needs none, because the other replicas have it in memory too.
  */
 export function findDigestFor(
-  { engine, view }: ReplicationContext,
+  { engine }: ReplicationContext,
   key: KeySpan,
   { isInTable }: Pick<StoredSpan, 'isInTable'>,
 ): Digest | undefined {
-  if (!isInTable || !view.hasRelease(SLOT_DIGEST_RELEASE)) return undefined;
-  return engine.condition().isDamaged ? undefined : digestOfSlot(engine, key);
+  return !isInTable || engine.condition().isDamaged ? undefined : digestOfSlot(engine, key);
 }
 
 /**

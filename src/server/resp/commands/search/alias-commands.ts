@@ -3,7 +3,6 @@
 
 import { toByteString } from '../../../../base/byte-strings.ts';
 import { toBytes } from '../../../../base/byte-text.ts';
-import { SCHEMA_RELEASE } from '../../../../base/release.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import {
   type IndexRecord,
@@ -39,7 +38,7 @@ export const ALIAS_ROWS: readonly SearchRow[] = [
     ...INDEX_WRITE,
     name: 'ft.aliasadd',
     arity: 3,
-    traits: { ...INDEX_CHANGE, release: SCHEMA_RELEASE },
+    traits: INDEX_CHANGE,
     syntax: 'alias index',
     summary: 'Gives an index a further name.',
     run: (call, search) => setAlias(call, search, { mayMove: false }),
@@ -48,7 +47,7 @@ export const ALIAS_ROWS: readonly SearchRow[] = [
     ...INDEX_WRITE,
     name: 'ft.aliasupdate',
     arity: 3,
-    traits: { ...INDEX_CHANGE, release: SCHEMA_RELEASE },
+    traits: INDEX_CHANGE,
     syntax: 'alias index',
     summary: 'Gives an index a further name, and takes that name from any other index.',
     run: (call, search) => setAlias(call, search, { mayMove: true }),

@@ -3,7 +3,6 @@
 
 import { encodeUtf8 } from '../../../../base/byte-text.ts';
 import { FRAME_BYTES_MAX } from '../../../../base/host/host.ts';
-import { CURSOR_RELEASE } from '../../../../base/release.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import type { Store } from '../../../../cluster/node/store.ts';
 import { LATIN1 } from '../../../../dynamo/protocol/calls/call-codecs.ts';
@@ -95,12 +94,6 @@ export async function sendCursorRequest(
   const node = findNodeOfCursor(request.id);
   if (!servers.others.includes(node)) {
     return serveRequest(request, { query, cursors: server.cursors, search: store.search });
-  }
-  if (!servers.hasRelease(CURSOR_RELEASE)) {
-    refuse(
-      'ERR the cursor is on another node, which is reached only when the upgrade of the cluster ' +
-        'is complete. Use the connection of FT.AGGREGATE until then.',
-    );
   }
   const options = { nodes: [node], budgetMs: RESPONSE_MS_MAX };
   const [response] = (await servers.broadcast(USE_CURSOR.encode(request), options)) ?? [];

@@ -1,14 +1,8 @@
 // Entering and leaving the preset active-active, and its changes of data centers.
 
-import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ACTIVE_ACTIVE_RELEASE, OWN_RELEASE } from '../../../../../../src/base/release.ts';
-import {
-  ACTIVE_ACTIVE,
-  DEFAULT_KEYSPACE,
-  findKeyspace,
-} from '../../../../../../src/dynamo/protocol/keyspace.ts';
-import { errorOf } from '../../../../../scenarios/test-active-active-scenario.ts';
+import { ACTIVE_ACTIVE, findKeyspace } from '../../../../../../src/dynamo/protocol/keyspace.ts';
 import { DataCenterScenario } from '../../../../../scenarios/test-data-center-scenario.ts';
 import { KeyspaceScenario } from '../../../../../scenarios/test-keyspace-scenario.ts';
 
@@ -32,31 +26,6 @@ test('a keyspace enters and leaves the preset only while it is empty', async () 
   }
   equal(await send('HSET', 'cart', 'pear', '2'), 1);
   deepEqual(await send('HGETALL', 'cart'), ['pear', '2']);
-});
-
-test('neither a command nor a file gets the preset before all nodes are upgraded', async () => {
-  const keyspaces = [{ ...DEFAULT_KEYSPACE, ...ACTIVE_ACTIVE }];
-  const scenario = await KeyspaceScenario.start(3, {
-    keyspaces,
-    release: ACTIVE_ACTIVE_RELEASE - 1,
-  });
-  await rejects(scenario.create('carts', { preset }), { code: 'NOT_UPGRADED' });
-  for (const words of [
-    ['SET', 'k', 'v'],
-    ['HSET', 'h', 'f', 'v'],
-  ]) {
-    match(
-      errorOf(await scenario.sendIn('0', 'n1', ...words)),
-      /needs release 0\.7\.0 on all nodes/,
-    );
-  }
-  scenario.cluster.release = OWN_RELEASE;
-  for (const name of scenario.cluster.names) scenario.cluster.crash(name);
-  await scenario.world.settle(
-    Promise.all(scenario.cluster.names.map((name) => scenario.cluster.start(name))),
-  );
-  await scenario.world.runFor(3_000);
-  equal(await scenario.sendIn('0', 'n1', 'HSET', 'h', 'f', 'v'), 1);
 });
 
 test('the preset and its increments last through an added and a removed data center', async () => {

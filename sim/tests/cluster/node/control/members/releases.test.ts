@@ -9,7 +9,7 @@ import {
 } from '../../../../../../src/base/release.ts';
 import { formatCondition } from '../../../../../../src/cluster/node/conditions/condition.ts';
 import { withChangedMember, withNextEpoch } from '../../../../../../src/cluster/topology/steps.ts';
-import { LATEST, SimCluster } from '../../../../../cluster/cluster.ts';
+import { SimCluster } from '../../../../../cluster/cluster.ts';
 import { FakePeer } from '../../../../../cluster/fake-peer.ts';
 import { SimWorld } from '../../../../../world/sim-host.ts';
 
@@ -32,15 +32,8 @@ async function startCluster(size: number, release: number) {
     const releases = cluster.running().map(({ members }) => members.report().release);
     deepEqual(new Set(releases), new Set([expected]));
   };
-  /** Writes a value that is larger than a memtable, and waits for its table. */
-  const flush = async (name: string) => {
-    const change = { kind: 'put', value: Buffer.alloc(4_096), expiresAt: 0 } as const;
-    const request = { keyspace: LATEST, key: Buffer.from('key'), change };
-    equal((await world.settle(cluster.node(name)!.write(request))).kind, 'ok');
-    await world.runFor(1_000);
-  };
   await start(...cluster.names);
-  return { world, cluster, start, upgrade, decide, expectRelease, flush };
+  return { world, cluster, start, upgrade, decide, expectRelease };
 }
 
 test('the release rises with the last member, and survives restarts without it', async () => {
@@ -84,13 +77,19 @@ test('a held upgrade lets nodes go back, until an operator finishes it', async (
   };
   await s.decide();
   await s.upgrade('n1', 'n2');
-  match(findNote().join(), /0\.7\.0 is under way.*active-active.*: upgrade n3, after which/);
+  match(
+    findNote().join(),
+    /0\.8\.0 is under way, and these features wait \(.+\): upgrade n3, after which/,
+  );
   await rejects(finish(), { code: 'NOT_UPGRADED', message: /not upgraded: n3$/ });
   s.cluster.holdsUpgrade = true;
   await s.upgrade('n3');
   await s.decide();
   s.expectRelease(OLDEST_RELEASE);
-  match(findNote().join(), /held open by n3.*active-active.*: run kvorum upgrade finish/);
+  match(
+    findNote().join(),
+    /held open by n3, and these features wait \(.+\): run kvorum upgrade finish/,
+  );
 
   s.cluster.crash('n1');
   await s.world.runFor(10_000);
@@ -112,7 +111,6 @@ test('a single node that holds the upgrade open keeps the previous release', asy
   const s = await startCluster(1, UNNUMBERED_RELEASE);
   s.cluster.holdsUpgrade = true;
   await s.upgrade('n1');
-  await s.flush('n1');
   await s.upgrade('n1');
   s.expectRelease(OLDEST_RELEASE);
   equal((await s.world.settle(s.cluster.node('n1')!.members.finishUpgrade())).kind, 'decided');
@@ -120,22 +118,8 @@ test('a single node that holds the upgrade open keeps the previous release', asy
   s.expectRelease(OWN_RELEASE);
 });
 
-test('a single node that has written the new format holds no upgrade open', async () => {
-  const s = await startCluster(1, OLDEST_RELEASE);
-  await s.upgrade('n1');
-  await s.flush('n1');
-  s.cluster.holdsUpgrade = true;
-  await s.upgrade('n1');
-  s.expectRelease(OWN_RELEASE);
-  const node = s.cluster.node('n1')!;
-  ok(!node.conditions().some(({ kind }) => kind === 'upgrade'));
-  const { members, copies: keyspaces } = s.cluster.topology;
-  const joining = node.members.join({ ...members[0]!, keyspaces, release: OLDEST_RELEASE });
-  await rejects(s.world.settle(joining), { fix: /Start it with release 0.7.0/ });
-});
-
 for (const recorded of [UNNUMBERED_RELEASE, OLDEST_RELEASE - 1]) {
-  test(`a cluster that has recorded release ${recorded} refuses it, and admits 0.6.0`, async () => {
+  test(`a cluster that has recorded release ${recorded} refuses it, and admits 0.7.0`, async () => {
     const s = await startCluster(3, recorded);
     const countAlive = () =>
       s.cluster
@@ -144,7 +128,7 @@ for (const recorded of [UNNUMBERED_RELEASE, OLDEST_RELEASE - 1]) {
         .members.filter((each) => each.isAlive).length;
     await s.upgrade('n1', 'n2');
     equal(countAlive(), 2);
-    match(JSON.stringify(s.world.logLines()), /or upgrade the older nodes to 0.6.0 first/);
+    match(JSON.stringify(s.world.logLines()), /or upgrade the older nodes to 0.7.0 first/);
     s.expectRelease(recorded);
     s.cluster.release = OLDEST_RELEASE;
     s.cluster.crash('n3');
@@ -174,9 +158,9 @@ test('a node of the previous release may join only until the upgrade is finished
   };
   await s.upgrade('n1');
   equal((await join(OLDEST_RELEASE)).kind, 'decided');
-  await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.6.0/ });
+  await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.7.0/ });
   await s.upgrade('n2');
-  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.7.0/ });
+  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.8.0/ });
 });
 
 test('a peer gets no reply while its release is too old', async () => {
@@ -194,5 +178,5 @@ test('a peer gets no reply while its release is too old', async () => {
   deepEqual(replyCounts, [1, 0, 1]);
   const [condition] = cluster.node('n1')!.conditions();
   match(condition?.problem ?? '', /cannot reach n3 .* release that is too old/);
-  match(JSON.stringify(world.logLines()), /Start it with release 0.7.0/);
+  match(JSON.stringify(world.logLines()), /Start it with release 0.8.0/);
 });
