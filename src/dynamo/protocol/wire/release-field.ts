@@ -1,20 +1,23 @@
 // The field of a frame's header that names the release of the sender (base/release.ts).
 //
-//   varint length │ 7 unused bytes │ u8 release byte │ suffix, optional (introduction.ts)
+//   varint length │ 7 zero bytes, unused │ u8 release byte │ suffix, optional (introduction.ts)
 //
 //   release byte   bits 3 to 7: release − 3 │ bits 1 and 2: set │ bit 0: clear to hold the upgrade
 //
-// Release 0.6.0 expects the release in the eighth byte, and ignores bit 0.
+// Release 0.7.0 expects the unused bytes, so they are sent. This release also accepts a field
+// without them, so a release that shares no cluster with 0.7.0 can leave them out.
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
 
 const UNUSED = Buffer.alloc(7);
+/** Releases up to 0.6.0 begin the field with this byte. */
+const EARLIER_MARK = Buffer.of(0xff);
 const RELEASE_SHIFT = 3;
 const ALLOWS_UPGRADE = 0b001;
 const CONSTANT_BITS = 0b110;
 
-/** The length of the field without its prefix and suffix. */
+/** The length of a sent field without its prefix and suffix. */
 export const RELEASE_BYTES = UNUSED.length + 1;
 
 interface ReleaseField {
@@ -33,11 +36,12 @@ export function writeRelease(w: ByteWriter, { release, holdsUpgrade, suffix }: R
 
 /** Reads a field of this length up to its suffix. Throws BAD_BYTES. */
 export function readReleaseByte(r: ByteReader, length: number): number {
-  if (length < RELEASE_BYTES) {
-    r.skip(length);
+  if (length === 0) return ALLOWS_UPGRADE;
+  if (r.skipIfNext(EARLIER_MARK)) {
+    r.skip(length - EARLIER_MARK.length);
     return ALLOWS_UPGRADE;
   }
-  r.skip(UNUSED.length);
+  if (length >= RELEASE_BYTES) r.skipIfNext(UNUSED);
   return r.u8();
 }
 

@@ -101,7 +101,7 @@ function frameEndingIn(format: number, hex: string): Buffer {
 
 test('any release survives a frame, in any epoch', async () => {
   const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
-  const releases = fc.integer({ min: 3, max: 34 });
+  const releases = fc.integer({ min: 3, max: 33 });
   const property = fc.property(releases, fc.boolean(), epochs, (release, holdsUpgrade, epoch) => {
     const w = new ByteWriter();
     writeHeader(w, { ...HEADER, epoch, release, holdsUpgrade });
@@ -115,13 +115,19 @@ test('any release survives a frame, in any epoch', async () => {
 test('the frames of earlier and later releases are recognized', () => {
   throws(() => read(frameEndingIn(13, '03')), { message: /older nodes to 0.7.0 first/ });
   const releaseOf = (hex: string) => read(frameEndingIn(14, hex)).header.release;
-  for (const hex of ['0300', '0304ffdf0057', '0305ffdfa9d73f', '0306ffdfa9d7ffe7']) {
-    equal(releaseOf(hex), UNNUMBERED_RELEASE);
+  const earlierFields = ['00', '04ffdf0057', '08ffdfa9d7ffefb71f', '0affdfa9d7ffefb717ffff'];
+  for (const hex of earlierFields) equal(releaseOf(`03${hex}`), UNNUMBERED_RELEASE);
+  equal(releaseOf('03080000000000000027'), 7);
+});
+
+test('the release and its suffix are read with and without the unused bytes', () => {
+  const suffix = '0000000000000001';
+  for (const field of [`100000000000000036${suffix}`, `0936${suffix}`]) {
+    const { header } = read(frameEndingIn(14, `03${field}`));
+    const found = [header.release, header.holdsUpgrade, header.suffix?.toString('hex')];
+    deepEqual(found, [9, true, suffix]);
   }
-  equal(releaseOf('0308ffdfa9d7ffefb707'), 3);
-  equal(releaseOf('030affdfa9d7ffefb717ffff'), 5);
-  const { header } = read(frameEndingIn(14, '0308ffdfa9d7ffefb71f'));
-  deepEqual([header.release, header.holdsUpgrade], [6, false]);
+  equal(read(frameEndingIn(14, '030137')).header.release, 9);
 });
 
 test('a frame contains its header and its messages in order', () => {
@@ -139,7 +145,7 @@ test('a frame has the bytes of its example', () => {
   writeHeader(w, { ...HEADER, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
-  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 0000000000000027 02 00000102 06 05';
+  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 000000000000002f 02 00000102 06 05';
   deepEqual(read(Buffer.from(example.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 

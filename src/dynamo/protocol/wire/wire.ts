@@ -191,10 +191,11 @@ export function readHeader(r: ByteReader): FrameHeader {
   const sender = r.u32();
   const epoch = r.varint();
   const length = r.varint();
+  const leftAfterField = r.left - length;
   const releaseByte = readReleaseByte(r, length);
   const release = decodeRelease(releaseByte);
   const holdsUpgrade = isUpgradeHeld(releaseByte);
-  const suffix = length > RELEASE_BYTES ? r.raw(length - RELEASE_BYTES) : undefined;
+  const suffix = r.left > leftAfterField ? r.raw(r.left - leftAfterField) : undefined;
   const clusterUuid = r.skipIfNext(UUID_MARK) ? readUuid(r) : undefined;
   const diskStates = readDiskStates(r);
   if (diskStates === undefined) {
