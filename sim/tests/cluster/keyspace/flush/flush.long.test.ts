@@ -7,6 +7,7 @@ import type { KeyspaceNumber } from '../../../../../src/base/ids.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
 import { seedsFrom } from '../../../../../test/support/inputs/test-repeats.ts';
 import { LATEST, SIBLINGS, SimCluster } from '../../../../cluster/cluster.ts';
+import { PageScenario } from '../../../../scenarios/test-page-scenario.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
@@ -203,4 +204,27 @@ test('a flush that starts while another waits for the disk drops no later write'
   assert.equal(await scenario.put('key-0', 'new'), 'ok');
   assert.deepEqual(await world.settle(Promise.all(flushes), 5_000), [true, true]);
   assert.deepEqual(await scenario.found(), ['key-0 = new']);
+});
+
+test('after a flush beside writers of large sets, the listed keys are those that exist', async () => {
+  const s = await PageScenario.begin(3);
+  const keys = Array.from({ length: 30 }, (_, index) => `set:${index}`);
+  const members = Array.from({ length: 40 }, (_, index) => String(index).padEnd(70, '.'));
+  for (const gapMs of [0.3, 1, 3]) {
+    await s.sendAll(
+      'n1',
+      keys.map((key) => ['SADD', key, ...members]),
+    );
+    const replies = [];
+    for (const [index, key] of keys.entries()) {
+      if (index === 5) replies.push(s.cluster.connect('n2').send('FLUSHDB'));
+      replies.push(s.cluster.connect(`n${1 + (index % 3)}`).send('SADD', key, 'late'));
+      await s.world.runFor(gapMs);
+    }
+    await s.world.settle(Promise.all(replies));
+    const listed = (await s.send('n3', 'KEYS', '*')) as string[];
+    assert.ok(listed.length > 0 && listed.length < keys.length, 'the writes surround the flush');
+    for (const key of keys)
+      assert.equal(await s.send('n1', 'SCARD', key), Number(listed.includes(key)), key);
+  }
 });
