@@ -70,7 +70,7 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await save(`${await browser.field('Value')}three`, 'mail', 'one\r\ntwo\r\nthree');
     const left = Number(await redis.send('TTL', 'mail'));
     ok(left > 4_000 && left <= 5_000, `${left} s`);
-    await fill('Change expiry', {}, 'Save expiry');
+    await fill('Remove expiry', {}, 'Remove');
     equal(await stored('TTL', 'mail'), '-1');
   });
 

@@ -252,6 +252,106 @@ test('the console', requires('chromium', 'the right to mount a tmpfs'), async (t
     await browser.answer(true, () => browser.click('Reload key'));
   });
 
+  await t.test('an expiry is removed only on request', async () => {
+    await openKey('string');
+    await browser.click('Change expiry');
+    await browser.click('Save expiry');
+    await browser.waitForText('Nothing was changed');
+    equal(await stored('PEXPIRETIME', 'string'), '4102444800123');
+    await browser.click('Remove expiry');
+    await browser.click('Remove');
+    await untilStored('-1', 'PEXPIRETIME', 'string');
+  });
+
+  /** Submits the open dialog, expects the refusal, and closes the dialog. */
+  const expectRefusal = async (submitText: string, refusal: string) => {
+    await browser.click(submitText);
+    await browser.waitForText(refusal);
+    await browser.page.locator('dialog button.primary:enabled').waitFor();
+    await browser.click('Cancel');
+  };
+
+  await t.test('saving a user brings back no password, right or user', async () => {
+    const setUser = (...rules: string[]) => redis.send('ACL', 'SETUSER', 'ann', ...rules);
+    const readUser = async () => /user ann ([^,]*)/.exec(await stored('ACL', 'LIST'))?.[1];
+    const [oldHash, newHash] = ['a', 'b'].map((digit) => `#${digit.repeat(64)}`) as [
+      string,
+      string,
+    ];
+    await setUser('on', oldHash, '~a:*', '&news', 'db=0', '+get', '+set', '(~b:* +del)');
+    await browser.click('Users');
+    await browser.click('Edit user ann');
+    await setUser('off', 'resetpass', newHash);
+    await browser.type('Rules', '~c:* +get +set');
+    await browser.click('Save');
+    await browser.waitForText('User saved');
+    equal(await readUser(), `off ${newHash} ~c:* resetchannels -@all +get +set`);
+
+    await browser.click('Edit user ann');
+    await setUser('-set');
+    const revoked = await readUser();
+    await browser.type('Rules', '~c:* +get +set +ttl');
+    await expectRefusal('Save', 'Another client has changed the rules of this user');
+    equal(await readUser(), revoked);
+
+    await browser.click('Edit user ann');
+    await redis.send('ACL', 'DELUSER', 'ann');
+    await browser.type('State', 'Enabled');
+    await expectRefusal('Save', 'Another client has deleted this user');
+    equal(await readUser(), undefined);
+
+    await browser.click('New user');
+    await setUser('on', newHash);
+    await browser.type('Name', 'ann');
+    await browser.type('Password', 'mine');
+    await expectRefusal('Save', 'This user already exists');
+    equal(await readUser(), `on ${newHash} resetchannels -@all`);
+  });
+
+  await t.test('an edited library replaces only the code that was opened', async () => {
+    const codeOf = (name: string, result: number) =>
+      `#!lua name=${name}\nredis.register_function('${name}', function() return ${result} end)`;
+    await redis.send('FUNCTION', 'LOAD', codeOf('first', 1));
+    await redis.send('FUNCTION', 'LOAD', codeOf('second', 2));
+    await browser.click('Functions');
+    await browser.click('Edit…');
+    await browser.type('Code', codeOf('second', 3));
+    await expectRefusal('Load', "Library 'second' already exists");
+    equal(await stored('FCALL', 'second', '0'), '2');
+
+    await browser.click('Edit…');
+    await redis.send('FUNCTION', 'LOAD', 'REPLACE', codeOf('first', 4));
+    await redis.send('FUNCTION', 'DELETE', 'second');
+    await expectRefusal('Load', 'Another client has changed this library');
+    equal(await stored('FCALL', 'first', '0'), '4');
+
+    await browser.click('Edit…');
+    await browser.type('Code', codeOf('first', 5));
+    await browser.click('Load');
+    await untilStored('5', 'FCALL', 'first', '0');
+  });
+
+  await t.test('a setting that has changed meanwhile is not written back', async () => {
+    const name = 'slowlog-log-slower-than';
+    for (const [page, opener, micros] of [
+      ['Slow log', 'Change threshold…', '20000'],
+      ['Keyspaces', `Change ${name}`, '30000'],
+    ] as const) {
+      await browser.click(page);
+      if (page === 'Slow log') await browser.waitForText('or longer');
+      await browser.click(opener);
+      await redis.send('CONFIG', 'SET', name, micros);
+      await browser.click('Save');
+      await browser.page.locator('dialog[open]').waitFor({ state: 'detached' });
+      equal(await stored('CONFIG', 'GET', name), `${name},${micros}`);
+    }
+    await browser.click(`Change ${name}`);
+    await redis.send('CONFIG', 'SET', name, '40000');
+    await browser.type(name, '50000');
+    await expectRefusal('Save', 'Another client has changed this setting');
+    equal(await stored('CONFIG', 'GET', name), `${name},40000`);
+  });
+
   const planShare = async (node: string, share: string) => {
     await browser.open(`${n1.httpUrl}/#/nodes/${node}`);
     await browser.click('Change share…');

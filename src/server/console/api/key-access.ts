@@ -4,6 +4,7 @@
 import type { ExplanationResponse, KeysResponse, SiblingsResponse } from '../../api/keys.ts';
 import { base64Of, bytesOfBase64, bytesOfText, textOfBytes } from '../text/value-text.ts';
 import { NodeError, requestCluster, requestJson } from './node-api.ts';
+import { unseenChangeError } from './unseen-change.ts';
 
 /** A key as it appears in a listing: text, or base64 for binary keys. */
 export interface KeyName {
@@ -121,8 +122,7 @@ async function sendConditionalWrite(
     context === undefined ? { 'if-none-match': '*' } : { 'if-match': `"${context}"` };
   await requestCluster(path, { ...request, headers }).catch((error: unknown) => {
     if (!(error instanceof NodeError) || error.status !== 412) throw error;
-    const what = 'Another client has changed this key since it was loaded, so nothing was saved';
-    throw new NodeError(412, what, 'Copy your changes, then reload the key.');
+    throw unseenChangeError('changed this key', 'Copy your changes, then reload the key.');
   });
 }
 

@@ -1,8 +1,8 @@
 // Changes an element of a collection only if it still has the value that the user saw. Otherwise an
 // edit could overwrite another client's write, or hit the wrong element of a list that has shifted.
 
-import { NodeError } from '../api/node-api.ts';
 import { type Command, runAtomically, runCommand, runCommands } from '../api/redis.ts';
+import { unseenChangeError } from '../api/unseen-change.ts';
 import { itemsOf, type Reply } from '../text/replies.ts';
 import { base64Of } from '../text/value-text.ts';
 
@@ -35,8 +35,7 @@ export async function writeIfUnchanged(write: GuardedWrite): Promise<Reply> {
   const replies = await (write.may('eval') ? writeInScript(write) : checkThenWrite(write));
   const last = replies.at(-1);
   if (last !== undefined) return last;
-  const what = 'Another client has changed this element since it was loaded, so nothing was saved';
-  throw new NodeError(412, what, 'Copy your changes, then reload the key.');
+  throw unseenChangeError('changed this element', 'Copy your changes, then reload the key.');
 }
 
 async function writeInScript({ keyspace, key, read, expected, writes }: GuardedWrite) {

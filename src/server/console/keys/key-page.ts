@@ -24,7 +24,7 @@ import { confirmDiscard, discardEdits } from '../ui/unsaved-changes.ts';
 import { CollectionEditor, type OpenKey } from './collection-editor.ts';
 import { COLLECTIONS } from './collection-types.ts';
 import { DocumentEditor } from './document-editor.ts';
-import { openExpiryDialog, renderTimeLeft } from './expiry.ts';
+import { confirmExpiryRemoval, openExpiryDialog, renderTimeLeft } from './expiry.ts';
 import { type KeySummary, loadSummaries, typeBadge } from './key-summary.ts';
 import { Replicas } from './replica-table.ts';
 import { StreamGroups } from './stream-groups.ts';
@@ -125,11 +125,7 @@ export function KeyPage({
           exists && may('del') && iconButton('trash', 'Delete key', remove),
         ),
       ),
-      exists &&
-        renderFacts(
-          summary,
-          mayExpire ? () => openExpiryDialog(keyspace, open.keyBytes, reload) : undefined,
-        ),
+      exists && renderFacts(summary, mayExpire ? open : undefined),
       renderError(error),
       type === 'none' &&
         notice('info', 'This key does not exist.', may('kv.put') && ' Save a value to create it.'),
@@ -139,17 +135,17 @@ export function KeyPage({
   );
 }
 
-function renderFacts(
-  { bytes, expiresAt }: KeySummary,
-  changeExpiry: (() => void) | undefined,
-): Child {
+/** `editable` is undefined if the user may not change the expiry. */
+function renderFacts({ bytes, expiresAt }: KeySummary, editable: OpenKey | undefined): Child {
+  const link = (text: string, act: (key: OpenKey) => void) =>
+    editable && button({ type: 'button', class: 'link', onClick: () => act(editable) }, text);
   const expiry = expiresAt ? ['Expires in ', renderTimeLeft(expiresAt)] : 'No expiry';
   return p(
     { class: 'key-facts' },
     bytes !== undefined && span(`${formatSize(bytes)} per replica`),
     expiresAt !== undefined && span(expiry),
-    changeExpiry &&
-      button({ type: 'button', class: 'link', onClick: changeExpiry }, 'Change expiry'),
+    link('Change expiry', openExpiryDialog),
+    Boolean(expiresAt) && link('Remove expiry', confirmExpiryRemoval),
   );
 }
 

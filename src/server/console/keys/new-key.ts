@@ -77,7 +77,7 @@ export function NewKeyDialog({ keyspace, onCreated }: NewKeyProps): Child {
           ? elementFields(addition.fields)
           : field('Value', textarea({ name: 'value', rows: 5, spellcheck: false })),
       ),
-      may('pexpire') && expiryFields(),
+      may('pexpire') && expiryFields('No expiry'),
     ],
   });
 }

@@ -1,6 +1,7 @@
 // The Lua function libraries that the cluster stores.
 
 import { runCommand } from '../api/redis.ts';
+import { unseenChangeError } from '../api/unseen-change.ts';
 import { useUser } from '../shell/contexts.ts';
 import { formatAmount } from '../text/formatting.ts';
 import { fieldsOf, itemsOf, type Reply, textOf } from '../text/replies.ts';
@@ -35,15 +36,33 @@ function parseLibrary(reply: Reply) {
 
 type Library = ReturnType<typeof parseLibrary>;
 
+async function loadLibraries(): Promise<Library[]> {
+  const reply = await runCommand(['FUNCTION', 'LIST', 'WITHCODE'], { isRead: true });
+  return itemsOf(reply).map(parseLibrary);
+}
+
+/**
+ * Loads the code, and resolves with the name of its library. It replaces only the library that was
+ * `opened`, and only if that still has the code which the user saw.
+ */
+async function saveLibrary(source: string, opened: Library | undefined): Promise<Reply> {
+  if (opened !== undefined) {
+    const stored = (await loadLibraries()).find(({ name }) => name === opened.name);
+    if (stored === undefined) throw unseenChangeError('deleted this library', '');
+    if (stored.source !== opened.source) throw unseenChangeError('changed this library');
+  }
+  // The node's refusal tells which library the code names.
+  return await runCommand(['FUNCTION', 'LOAD', source]).catch((error: Error) => {
+    if (opened === undefined || error.message !== `Library '${opened.name}' already exists`) {
+      throw error;
+    }
+    return runCommand(['FUNCTION', 'LOAD', 'REPLACE', source]);
+  });
+}
+
 export function FunctionsPage(): Child {
   const { may } = useUser();
-  const loaded = useLoaded(
-    async () =>
-      itemsOf(await runCommand(['FUNCTION', 'LIST', 'WITHCODE'], { isRead: true })).map(
-        parseLibrary,
-      ),
-    [],
-  );
+  const loaded = useLoaded(loadLibraries, []);
   const edit = (library?: Library) =>
     openForm({
       title: library === undefined ? 'New library' : `Edit the library ${library.name}`,
@@ -58,13 +77,7 @@ export function FunctionsPage(): Child {
       ),
       submitText: 'Load',
       async submit(values) {
-        const name = await runCommand([
-          'FUNCTION',
-          'LOAD',
-          ...(library ? ['REPLACE'] : []),
-          values('source'),
-        ]);
-        await loaded.refresh();
+        const name = await saveLibrary(values('source'), library).finally(loaded.refresh);
         return `Library ${textOf(name)} loaded`;
       },
     });

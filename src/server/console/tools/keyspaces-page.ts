@@ -6,7 +6,8 @@ import type {
   ListResponse,
   SettingsResponse,
 } from '../../api/keyspaces.ts';
-import { sendJson } from '../api/node-api.ts';
+import { requestJson, sendJson } from '../api/node-api.ts';
+import { unseenChangeError } from '../api/unseen-change.ts';
 import { areAllKeysCounted } from '../cluster/advice.ts';
 import { describePlacement, explainPlacement } from '../cluster/placement.ts';
 import { keyAddress } from '../shell/addresses.ts';
@@ -148,19 +149,27 @@ function renderChange({ name, change }: Keyspace): Child {
   );
 }
 
+/** Resolves with a confirmation. A value may be a list, of which the user has edited only a part. */
+async function saveSetting(seen: Setting, value: string): Promise<string> {
+  if (value === seen.value) return 'Nothing was changed';
+  const { settings } = await requestJson<SettingsResponse>('/v1/settings');
+  const stored = settings.find(({ name }) => name === seen.name);
+  if (stored?.value !== seen.value) throw unseenChangeError('changed this setting');
+  await sendJson('PATCH', '/v1/settings', { [seen.name]: value });
+  return 'Setting saved';
+}
+
 function Settings(): Child {
   const loaded = useReport<SettingsResponse>('/v1/settings');
-  const edit = ({ name, value, description }: Setting) =>
+  const edit = (setting: Setting) => {
+    const { name, value, description } = setting;
     openForm({
       title: 'Change a setting on all nodes',
       body: field(name, input({ name: 'value', class: 'mono', defaultValue: value }), description),
       submitText: 'Save',
-      async submit(values) {
-        await sendJson('PATCH', '/v1/settings', { [name]: values('value') });
-        loaded.reload();
-        return 'Setting saved';
-      },
+      submit: (values) => saveSetting(setting, values('value')).finally(loaded.refresh),
     });
+  };
   return card(
     { title: 'Cluster settings', note: 'A change applies on all nodes without a restart.' },
     whenLoaded(loaded, ({ settings }) =>

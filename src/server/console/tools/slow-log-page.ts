@@ -52,6 +52,7 @@ export function SlowLogPage(): Child {
       ),
       submitText: 'Save',
       async submit(values) {
+        if (Number(values('ms')) === thresholdMs) return 'Nothing was changed';
         await runCommand([
           'CONFIG',
           'SET',

@@ -1,8 +1,10 @@
-// The users of the cluster and their ACL rules.
+// The users of the cluster and their ACL rules. Saving a user sends only the parts that were edited,
+// so a page that has been open for a while brings back no password or right.
 
 import { useState } from 'preact/hooks';
 import { logIn } from '../api/node-api.ts';
 import { runCommand } from '../api/redis.ts';
+import { unseenChangeError } from '../api/unseen-change.ts';
 import { useUser } from '../shell/contexts.ts';
 import { itemsOf, textOf } from '../text/replies.ts';
 import {
@@ -35,6 +37,9 @@ const ROLES = {
   Administrator: '&* +@all',
 } as const;
 
+/** Removes all rights of a user. Unlike `reset`, these words keep its state and its passwords. */
+const RESET_RIGHTS = ['resetkeys', 'resetchannels', 'alldbs', 'nocommands', 'clearselectors'];
+
 /** Parses a line of ACL LIST. */
 function parseUser(line: string): User {
   const [, name = '', ...words] = line.split(' ');
@@ -44,22 +49,21 @@ function parseUser(line: string): User {
   return { name, isOn: words.includes('on'), passwords: words.filter(isPassword), rules };
 }
 
+async function loadUsers(): Promise<User[]> {
+  const lines = itemsOf(await runCommand(['ACL', 'LIST'], { isRead: true }));
+  return lines.map(textOf).map(parseUser);
+}
+
 export function UsersPage(): Child {
   const current = useUser();
   const { may } = current;
-  const loaded = useLoaded(
-    async () =>
-      itemsOf(await runCommand(['ACL', 'LIST'], { isRead: true }))
-        .map(textOf)
-        .map(parseUser),
-    [],
-  );
+  const loaded = useLoaded(loadUsers, []);
   const edit = (user?: User) => {
-    const onSaved = async () => {
+    const refresh = async () => {
       await loaded.refresh();
       current.reload();
     };
-    openDialog(UserDialog, { user, taken: loaded.data?.map(({ name }) => name) ?? [], onSaved });
+    openDialog(UserDialog, { user, refresh });
   };
   const remove = ({ name }: User) =>
     confirm(
@@ -120,14 +124,54 @@ export function UsersPage(): Child {
   );
 }
 
+/** What the dialog has for a user. An empty password stands for the existing passwords. */
+interface UserForm {
+  readonly isOn: boolean;
+  readonly password: string;
+  readonly rules: string;
+}
+
+function splitRules(rules: string): string[] {
+  return rules.split(/[ \n]+/).filter(Boolean);
+}
+
+/** Returns the words of ACL SETUSER that create a user. Throws if the name is `taken`. */
+function listNewUserRules({ password, rules }: UserForm, taken: User | undefined): string[] {
+  if (taken !== undefined) throw new Error('This user already exists');
+  return ['on', `>${password}`, ...splitRules(rules)];
+}
+
+/**
+ * Returns the words of ACL SETUSER for the parts of the form that differ from the user as it was
+ * `seen`. Throws if the `stored` user has changed in such a part.
+ */
+function listEditedRules(
+  { isOn, password, rules }: UserForm,
+  { seen, stored }: { readonly seen: User; readonly stored: User | undefined },
+): string[] {
+  if (stored === undefined) throw unseenChangeError('deleted this user', '');
+  const words: string[] = [];
+  if (isOn !== seen.isOn) words.push(isOn ? 'on' : 'off');
+  if (password !== '') {
+    const isSame = stored.passwords.join(' ') === seen.passwords.join(' ');
+    if (!isSame) throw unseenChangeError('changed the password of this user');
+    words.push('resetpass', `>${password}`);
+  }
+  if (splitRules(rules).join(' ') !== seen.rules) {
+    if (stored.rules !== seen.rules) throw unseenChangeError('changed the rules of this user');
+    words.push(...RESET_RIGHTS, ...splitRules(rules));
+  }
+  return words;
+}
+
 interface UserDialogProps {
   /** Undefined for a new user. */
   readonly user: User | undefined;
-  readonly taken: readonly string[];
-  readonly onSaved: () => Promise<void>;
+  /** Loads the page and the rights of its own user again. */
+  readonly refresh: () => Promise<void>;
 }
 
-function UserDialog({ user, taken, onSaved }: UserDialogProps): Child {
+function UserDialog({ user, refresh }: UserDialogProps): Child {
   const current = useUser();
   const [state, setState] = useState(user?.isOn === false ? 'off' : 'on');
   const [preset, setPreset] = useState({ role: 'Read and write', pattern: '*', keyspace: '' });
@@ -141,20 +185,20 @@ function UserDialog({ user, taken, onSaved }: UserDialogProps): Child {
   };
   const submit = async (values: FormValues) => {
     const name = user?.name ?? values('name');
-    if (user === undefined && taken.includes(name)) throw new Error('This user already exists');
-    const password = values('password');
-    const passwords = password === '' ? (user?.passwords ?? []) : [`>${password}`];
-    await runCommand([
-      'ACL',
-      'SETUSER',
-      name,
-      'reset',
-      state,
-      ...passwords,
-      ...rules.split(/[ \n]+/).filter(Boolean),
-    ]);
-    if (name === current.user && password !== '') logIn(name, password);
-    await onSaved();
+    const form = { isOn: state === 'on', password: values('password'), rules };
+    try {
+      const stored = (await loadUsers()).find((each) => each.name === name);
+      const words =
+        user === undefined
+          ? listNewUserRules(form, stored)
+          : listEditedRules(form, { seen: user, stored });
+      if (words.length === 0) return 'Nothing was changed';
+      await runCommand(['ACL', 'SETUSER', name, ...words]);
+      if (name === current.user && form.password !== '') logIn(name, form.password);
+    } finally {
+      // After a refusal, the next dialog must begin with the stored user.
+      await refresh();
+    }
     return 'User saved';
   };
   const keyspaces = [
