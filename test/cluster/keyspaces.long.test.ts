@@ -146,6 +146,10 @@ test('keyspaces and settings belong to the cluster', async (t) => {
     equal(await send(empty, 'GET was'), 'five');
     equal(await send(empty, 'SELECT 5', 'GET was'), 'one');
     equal(await send(empty, 'SELECT locks', 'GET job'), 'mine');
+    await send(empty, 'ACL SETUSER tenant db=16,30');
+    match(await run(empty, 'keyspace drop locks --yes', 2), /tenant \(db=16,30\).*ACL DELUSER/s);
+    await send(empty, 'ACL SETUSER tenant db=30');
     match(await run(empty, 'keyspace drop locks --yes'), /Dropped keyspace locks with 1 key/);
+    match(await run(empty, 'keyspace create next --number 30'), /user tenant \(db=30\) has access/);
   });
 });

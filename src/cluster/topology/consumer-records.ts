@@ -17,6 +17,16 @@ export interface ConsumerRecord {
   readonly kind?: 'index' | undefined;
 }
 
+/** Only a backup consumes the changes of all keyspaces. */
+export function isBackup({ database }: Pick<ConsumerRecord, 'database'>): boolean {
+  return database === undefined;
+}
+
+/** Whether a client reads the feed of a keyspace through the consumer. */
+export function isReader(consumer: Pick<ConsumerRecord, 'database' | 'kind'>): boolean {
+  return !isBackup(consumer) && consumer.kind !== 'index';
+}
+
 /** In an encoded topology, the kind is a flag. */
 export type EncodedConsumer = Omit<ConsumerRecord, 'kind'> & { readonly isOfIndexes?: true };
 

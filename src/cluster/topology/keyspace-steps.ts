@@ -26,6 +26,7 @@ import {
   quorumsOf,
   storedAs,
 } from '../../dynamo/protocol/keyspace.ts';
+import { isReader } from './consumer-records.ts';
 import {
   applyPins,
   asDropped,
@@ -106,14 +107,26 @@ export function findDependents(configured: readonly Keyspace[], keyspace: Keyspa
 }
 
 /**
- * Returns the next topology, in which the keyspace and its search indexes are dropped. It gets the
- * replicas of keyspace 0 at once, so that it puts no constraint on the members.
+ * Returns the next topology, in which the keyspace is dropped. It gets the replicas of keyspace 0
+ * at once, so that it puts no constraint on the members.
  */
 export function withoutKeyspace(topology: PlacedTopology, known: Keyspace): AgreedTopology {
   const keyspace = asDropped(asPlainDatabase(topology, known));
   const record = { keyspace, since: topology.epoch + 1, erasing: known.name };
-  const indexes = topology.indexes?.filter(({ database }) => database !== databaseOf(known));
-  return withRecord({ ...withNextEpoch(topology), ...(indexes && { indexes }) }, record, undefined);
+  return withRecord(withoutReaders(topology, databaseOf(known)), record, undefined);
+}
+
+/** Returns the next topology, without the search indexes and feed consumers of a database. */
+function withoutReaders(topology: AgreedTopology, database: number): AgreedTopology {
+  const indexes = topology.indexes?.filter((each) => each.database !== database);
+  const consumers = topology.consumers?.filter((each) => {
+    return !isReader(each) || each.database !== database;
+  });
+  return {
+    ...withNextEpoch(topology),
+    ...(indexes && { indexes }),
+    ...(consumers && { consumers }),
+  };
 }
 
 /**
@@ -128,7 +141,8 @@ export function withErasedKeyspace(
   const { isDropped: _, ...database } = known;
   const record = { keyspace: number < DATABASES ? database : known, since: topology.epoch + 1 };
   const partitions = topology.partitions?.filter(({ keyspace }) => keyspace !== number);
-  return withRecord({ ...withNextEpoch(topology), partitions }, record, known);
+  // A node that had not learned of the drop may have added an index or a consumer since.
+  return withRecord({ ...withoutReaders(topology, databaseOf(known)), partitions }, record, known);
 }
 
 function asPlainDatabase({ configured }: PlacedTopology, known: Keyspace): Keyspace {

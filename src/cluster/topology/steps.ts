@@ -27,7 +27,8 @@ import { haveSameQuorums, quorumsOf } from '../../dynamo/protocol/keyspace.ts';
 import { quotaRanges } from '../../dynamo/ring/quota.ts';
 import { ownersIn, type SlotAssignment, slotsOwned } from '../../dynamo/ring/ring.ts';
 import { checkMembers } from '../../dynamo/ring/ring-checks.ts';
-import type { UserRecord } from '../../parts/access/user.ts';
+import { markDeletions, USER_DELETION_RELEASE, type UserRecord } from '../../parts/access/user.ts';
+import { isReader } from './consumer-records.ts';
 import { applyPins, withPin } from './keyspace-records.ts';
 import {
   type Addresses,
@@ -650,14 +651,26 @@ export function withSurplusMemberLeaving(topology: AgreedTopology, id: NodeId): 
   return withChangedMember(topology, id, { membership: 'leaving' });
 }
 
-/** Returns the next topology with changed users, or `topology` itself if they are unchanged. */
+/**
+ * Returns the next topology with changed users, or `topology` itself if they are unchanged. The
+ * feed consumers of a deleted user are removed, because a later user could get the same name.
+ */
 export function withUsers(
   topology: AgreedTopology,
   change: (users: readonly UserRecord[]) => readonly UserRecord[],
 ): AgreedTopology {
-  const { users = [] } = topology;
-  const changed = change(users);
-  return isSame(changed, users) ? topology : next(topology, { users: changed });
+  const { epoch, release = 0, users: before = [] } = topology;
+  const changed = change(before);
+  const users =
+    release >= USER_DELETION_RELEASE
+      ? markDeletions(changed, { before, epoch: epoch + 1 })
+      : changed;
+  if (isSame(users, before)) return topology;
+  const deleted = new Set(users.flatMap(({ name, rules }) => (rules === undefined ? name : [])));
+  const consumers = topology.consumers?.filter(
+    (each) => !isReader(each) || !deleted.has(each.user),
+  );
+  return next(topology, { users, ...(consumers && { consumers }) });
 }
 
 /**

@@ -12,7 +12,7 @@
 //   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
 //   consumers      [{ id, name, user, database, retentionMs, registeredMs, isOfIndexes }, …]
 //   indexes        [{ database, words, aliases }, …], one character per byte
-//   users          [{ name, rules }, …]; a deleted user has no rules
+//   users          [{ name, rules, deletedIn }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
 //   release        the cluster's release (base/release.ts), from 4 on
 //

@@ -142,7 +142,7 @@ export const parseTopology = object<EncodedTopology>({
   voters: list(object({ member: COUNT, birth: COUNT }), { min: 1 }),
   members: list(MEMBER),
   copies: optional(list(CONFIGURED_COPIES)),
-  users: optional(list(object({ name: TEXT, rules: optional(TEXT) }))),
+  users: optional(list(object({ name: TEXT, rules: optional(TEXT), deletedIn: optional(COUNT) }))),
   libraries: optional(list(ANY_TEXT)),
   partitions: optional(list(CHOICE)),
   homes: optional(HOMES),

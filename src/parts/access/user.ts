@@ -14,6 +14,28 @@
 export interface UserRecord {
   readonly name: string;
   readonly rules?: string | undefined;
+  /**
+   * The epoch in which a user of this name was last deleted. A node that has missed that epoch
+   * learns from it that its connections belong to an earlier user.
+   */
+  readonly deletedIn?: number | undefined;
+}
+
+/** The first release whose topology has `deletedIn`. */
+export const USER_DELETION_RELEASE = 8;
+
+/** Returns the records `after` a change in `epoch`, each with the epoch of its last deletion. */
+export function markDeletions(
+  after: readonly UserRecord[],
+  { before, epoch }: { readonly before: readonly UserRecord[]; readonly epoch: number },
+): readonly UserRecord[] {
+  const byName = new Map(before.map((record) => [record.name, record]));
+  return after.map(({ name, rules }) => {
+    const known = byName.get(name);
+    const isDeletion = rules === undefined && (known === undefined || known.rules !== undefined);
+    const deletedIn = isDeletion ? epoch : known?.deletedIn;
+    return { name, ...(rules !== undefined && { rules }), ...(deletedIn && { deletedIn }) };
+  });
 }
 
 /** Returns the size of the names and rules, to which DEFINITIONS_BYTES_MAX applies. */

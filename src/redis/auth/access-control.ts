@@ -5,7 +5,8 @@
 //   users that the cluster has decided ─┘
 //
 // access/user-precedence.ts defines which source takes precedence. A session holds an account,
-// which is updated in place, so new permissions apply to open connections, as in Redis.
+// which is updated in place, so new permissions apply to open connections, as in Redis. The
+// account of a deleted user loses all permissions for good: a later user of that name gets another.
 
 import { isDeepStrictEqual } from 'node:util';
 import { printable } from '../../base/byte-text.ts';
@@ -13,6 +14,7 @@ import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import { type Clock, type Log, sleep, type Timer } from '../../base/host/host.ts';
 import type { ChangeOutcome } from '../../cluster/node/control/members/member-changes.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../dynamo/protocol/messages/definition-limit.ts';
+import { findKeyspaceRule, type NamedKeyspace } from '../../parts/access/keyspace-rules.ts';
 import { Rights } from '../../parts/access/rights.ts';
 import {
   countRuleBytes,
@@ -97,6 +99,8 @@ export class AccessControl {
   awaitEnforcement: () => Promise<void> = async () => undefined;
   readonly #dependencies: AccessDependencies;
   readonly #accounts = new Map<string, Writable<Account>>();
+  /** The latest known `deletedIn` of each name. */
+  readonly #deletions = new Map<string, number>();
   readonly #failed = new FailedLogins();
   #failedLogins = 0;
   #decided: readonly UserRecord[] = [];
@@ -121,13 +125,20 @@ export class AccessControl {
   follow(decided: readonly UserRecord[]): void {
     this.#decided = decided;
     const users = usersOf(this.#settings, decided);
-    for (const [name, account] of this.#accounts) {
-      if (users.has(name)) continue;
-      Object.assign(account, { ...this.anonymous, name });
-      this.#accounts.delete(name);
+    for (const name of this.#accounts.keys()) if (!users.has(name)) this.#closeAccount(name);
+    for (const { name, deletedIn = 0 } of decided) {
+      if (deletedIn <= (this.#deletions.get(name) ?? 0)) continue;
+      this.#deletions.set(name, deletedIn);
+      this.#closeAccount(name);
     }
     for (const [name, user] of users) this.#updateAccount(name, user);
     this.onChange();
+  }
+
+  #closeAccount(name: string): void {
+    const account = this.#accounts.get(name);
+    if (account !== undefined) Object.assign(account, { ...this.anonymous, name });
+    this.#accounts.delete(name);
   }
 
   #updateAccount(name: string, user: User): void {
@@ -276,6 +287,34 @@ export class AccessControl {
     return names.includes(DEFAULT_USER) ? [DEFAULT_USER, ...names] : names;
   }
 
+  /** Returns the users whose rules name the keyspace, each with such a rule: `acme (db=2)`. */
+  listUsersOf(keyspace: NamedKeyspace): string[] {
+    return describeKeyspaceRules(this.users, keyspace, '');
+  }
+
+  /**
+   * Throws BAD_OPTION if the rules of a user would pass from this keyspace to its successor. A line
+   * of the ACL file counts although a command has overridden it, because ACL LOAD applies it again.
+   */
+  refuseDrop(keyspace: NamedKeyspace): void {
+    const configured = this.#settings.users;
+    const inFile = configured.filter((user) => findKeyspaceRule(user, keyspace) !== undefined);
+    const others = this.users.filter(({ name }) => !inFile.some((user) => user.name === name));
+    const users = [
+      ...describeKeyspaceRules(inFile, keyspace, ' in the acl-file'),
+      ...describeKeyspaceRules(others, keyspace, ''),
+    ];
+    if (users.length === 0) return;
+    const why =
+      `the rules of users name the keyspace "${keyspace.name}", and would give them access to ` +
+      `the next keyspace with its number: ${users.join(', ')}`;
+    const how =
+      inFile.length > 0
+        ? 'in the acl-file of every node, and send ACL LOAD'
+        : 'with ACL DELUSER or ACL SETUSER';
+    throw badOption(why, `Nothing was changed. First remove these users or rules ${how}.`);
+  }
+
   rightsOf(name: string): Rights | undefined {
     return this.#accounts.get(name)?.rights;
   }
@@ -398,6 +437,13 @@ export class AccessControl {
 
 function usersOf({ users, changes }: UserSettings, decided: readonly UserRecord[]) {
   return effectiveUsers(users, overwriteRecords(decided, changes));
+}
+
+function describeKeyspaceRules(users: readonly User[], keyspace: NamedKeyspace, place: string) {
+  return users.flatMap((user) => {
+    const rule = findKeyspaceRule(user, keyspace);
+    return rule === undefined ? [] : printable(`${user.name} (${rule}${place})`);
+  });
 }
 
 function withRecord(records: readonly UserRecord[], record: UserRecord): readonly UserRecord[] {

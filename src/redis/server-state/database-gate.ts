@@ -2,6 +2,9 @@
 // commands wait before they start, and the gate reports when the earlier commands have ended. After
 // the swap, it gives each session the keyspace that its database number then stands for.
 //
+// When a keyspace is dropped, the gate takes it from the sessions, because they know only its
+// number, which a later keyspace may get. Every node sees the drop before the number is free.
+//
 // A snapshot also asks the gate which commands are running (keyspace/snapshot/).
 
 import { KvorumError } from '../../base/errors.ts';
@@ -9,9 +12,15 @@ import { type Clock, sleep, type Timer } from '../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Store } from '../../cluster/node/store.ts';
-import { databaseOf, isCalled, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
+import {
+  databaseOf,
+  isCalled,
+  isPlainDatabase,
+  type Keyspace,
+} from '../../dynamo/protocol/keyspace.ts';
 import type { CommandSpec } from '../commands/command-spec.ts';
 import { usesSelectedKeyspace } from '../commands/permissions.ts';
+import { error } from '../commands/replies/reply.ts';
 import type { Tracking } from '../services/tracking/tracking.ts';
 import type { BlockedClients } from '../sessions/blocked-clients.ts';
 import type { Session } from '../sessions/session.ts';
@@ -48,6 +57,10 @@ export interface SessionCommands {
 export class DatabaseGate {
   /** Whether any database is closed. */
   isClosing = false;
+  /** Called with the database number of a keyspace that has been dropped. */
+  onDrop: ((database: number) => void) | undefined;
+  /** Must end a session whose command would go on in the successor of a dropped keyspace. */
+  disconnect: ((session: Session) => void) | undefined;
   readonly #store: Pick<Store, 'keyspaces' | 'servers'>;
   readonly #server: Server;
   #keyspaces: readonly Keyspace[];
@@ -57,6 +70,8 @@ export class DatabaseGate {
   readonly #sessions = new Map<Session, SessionCommands>();
   /** The sessions whose blocking command has left its leader until the databases are open. */
   readonly #suspended = new Set<Session>();
+  /** The keyspaces that sessions have selected by name while the node was starting. */
+  readonly #unverified = new Map<Session, Keyspace>();
   /** The number of running HTTP requests, by keyspace number. */
   readonly #requests: number[] = [];
 
@@ -75,11 +90,22 @@ export class DatabaseGate {
 
   remove(session: Session): void {
     this.#sessions.delete(session);
+    this.#unverified.delete(session);
   }
 
   select(session: Session, database: number): void {
     session.database = database;
     session.keyspace = keyspaceAt(this.#store.keyspaces, database);
+    session.whyNoKeyspace = undefined;
+    this.#unverified.delete(session);
+  }
+
+  /**
+   * Records a selection by name on a starting node. Its configuration may still list a keyspace
+   * that has been dropped, with a number that belongs to another keyspace.
+   */
+  verifyLater(session: Session, keyspace: Keyspace): void {
+    if (!isPlainDatabase(keyspace)) this.#unverified.set(session, keyspace);
   }
 
   isClosed(keyspace: KeyspaceNumber): boolean {
@@ -157,7 +183,15 @@ export class DatabaseGate {
   }
 
   follow(): void {
-    this.#renumber();
+    const before = this.#keyspaces;
+    const after = this.#store.keyspaces;
+    this.#keyspaces = after;
+    if (after !== before) {
+      for (const dropped of listMissing(before, after)) this.#forget(dropped);
+      for (const added of listMissing(after, before)) this.#endOldCommands(added);
+      this.#verifySelections(after);
+      this.#renumber(before, after);
+    }
     const { closing } = this.#store.servers;
     if (closing?.id === this.#closing?.id) return;
     this.#closing = closing;
@@ -179,10 +213,44 @@ export class DatabaseGate {
     this.#hold = undefined;
   }
 
-  #renumber(): void {
-    const before = this.#keyspaces;
-    const after = this.#store.keyspaces;
-    this.#keyspaces = after;
+  #forget(dropped: Keyspace): void {
+    const database = databaseOf(dropped);
+    const why = `keyspace ${database} has been dropped`;
+    for (const session of this.#sessions.keys()) {
+      const isSelected = session.database === database;
+      if (isSelected) session.whyNoKeyspace = why;
+      if (isSelected || session.transaction?.uses(dropped.number)) {
+        session.transaction?.rejectUnsupported(error(`ERR ${why} [NO_SUCH_KEYSPACE]`));
+      }
+      for (const [name, key] of session.watched) {
+        if (key.keyspace === dropped.number) session.watched.set(name, { ...key, isSwapped: true });
+      }
+    }
+    this.#server.tracking.invalidateAll();
+    this.onDrop?.(database);
+  }
+
+  /** A long reply is read from its keyspace only as fast as the client takes it. */
+  #endOldCommands(added: Keyspace): void {
+    for (const [session, { list }] of this.#sessions) {
+      if (session.whyNoKeyspace === undefined || session.database !== databaseOf(added)) continue;
+      const isRunning = Iterator.from(list()).some(({ spec, stage }) => {
+        return spec !== undefined && stage !== 'arrived' && usesSelectedKeyspace(spec);
+      });
+      if (isRunning) this.disconnect?.(session);
+    }
+  }
+
+  #verifySelections(keyspaces: readonly Keyspace[]): void {
+    for (const [session, selected] of this.#unverified) {
+      const { name } = keyspaces.find((each) => databaseOf(each) === databaseOf(selected)) ?? {};
+      if (name === selected.name) continue;
+      session.whyNoKeyspace = `the keyspace "${selected.name}" has been dropped or renamed`;
+    }
+    this.#unverified.clear();
+  }
+
+  #renumber(before: readonly Keyspace[], after: readonly Keyspace[]): void {
     const moves = new Map(
       before.map((each) => [each.number, keyspaceAt(after, databaseOf(each), each.number)]),
     );
@@ -198,6 +266,12 @@ export class DatabaseGate {
     }
     this.#server.tracking.invalidateAll();
   }
+}
+
+/** Returns the keyspaces whose database numbers no keyspace of `others` has. */
+function listMissing(keyspaces: readonly Keyspace[], others: readonly Keyspace[]): Keyspace[] {
+  const databases = new Set(others.map(databaseOf));
+  return keyspaces.filter((each) => !databases.has(databaseOf(each)));
 }
 
 /** Returns the keyspace of a database, or `dropped` if the database is not served. */

@@ -44,7 +44,7 @@ export interface WatchedKey {
   readonly context: VersionVector;
   /** The budget from which this key's watchedBytes() were reserved. */
   readonly memory: SharedBudget;
-  /** Whether SWAPDB has replaced the key's database since. */
+  /** Whether SWAPDB has replaced the key's database since, or its keyspace has been dropped. */
   readonly isSwapped?: boolean;
 }
 
@@ -160,6 +160,12 @@ export class OpenTransaction {
       return error(`ERR ${why}: send that command before MULTI`);
     }
     return undefined;
+  }
+
+  /** Whether a queued command selects or uses the keyspace. */
+  uses(keyspace: KeyspaceNumber): boolean {
+    if (this.keyspace === keyspace || this.selectedKeyspace === keyspace) return true;
+    return this.localCommands.some((queued) => queued.keyspace === keyspace);
   }
 
   /** Replaces the keyspaces after SWAPDB, so that the commands run in the selected databases. */

@@ -40,8 +40,8 @@ export interface Session extends Listener, TransactionState {
   /** The selected database, and the keyspace that it stands for; see database-gate.ts. */
   database: number;
   keyspace: KeyspaceNumber;
-  /** The argument of the last SELECT if it was rejected. */
-  refusedKeyspace: string | undefined;
+  /** Why the connection has no keyspace until its next SELECT; undefined if it has one. */
+  whyNoKeyspace: string | undefined;
   /**
    * The CLIENT REPLY mode. `skipping` applies during the command whose reply is suppressed by
    * CLIENT REPLY SKIP.
@@ -165,7 +165,7 @@ export function newSession(
     libraryVersion: '',
     database: 0,
     keyspace: 0 as KeyspaceNumber,
-    refusedKeyspace: undefined,
+    whyNoKeyspace: undefined,
     transaction: undefined,
     watched: new Map(),
     hasFailedWatch: false,

@@ -12,6 +12,7 @@ import { type Address, splitAddress } from '../../base/ids.ts';
 import { SharedBudget } from '../../base/shared-budget.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Store } from '../../cluster/node/store.ts';
+import { namesEventsOf } from '../../parts/access/keyspace-rules.ts';
 import type { AccessControl } from '../../redis/auth/access-control.ts';
 import { LastDocument } from '../../redis/commands/json/last-document.ts';
 import { PermissionCodec } from '../../redis/commands/permissions.ts';
@@ -264,6 +265,8 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);
     this.databases = new DatabaseGate(options.store, this);
+    this.databases.onDrop = (database) => this.#disconnectEventSubscribers(database);
+    this.databases.disconnect = (session) => this.disconnect(session);
     this.machine = new Machine(this, { store: options.store, servers, shared: options.machine });
     this.access.onChange = () => {
       this.blockedClients.cancelDenied();
@@ -346,8 +349,7 @@ class ListeningServer implements RespServer, RespServerInfo {
 
   openHttpSession(from: HttpSessionOptions): HttpSession {
     const opened = new HttpSession(this.#nextId++, from, this.#dependencies);
-    if (from.onDisconnect !== undefined)
-      this.#httpDisconnects.set(opened.session, from.onDisconnect);
+    this.#httpDisconnects.set(opened.session, from.onDisconnect ?? (() => opened.end()));
     return opened;
   }
 
@@ -382,6 +384,17 @@ class ListeningServer implements RespServer, RespServerInfo {
     for (const session of new Set([...listeners, ...this.sessions()])) {
       if (session.isLoginOptional || !hasForbiddenSubscription(session)) continue;
       this.disconnectSubscriber(session);
+    }
+  }
+
+  /** Disconnects the subscribers that have asked for the events of a database by its number. */
+  #disconnectEventSubscribers(database: number): void {
+    for (const listener of this.channels.listeners()) {
+      const { channels = [], patterns = [] } = listener.listening ?? {};
+      const isSubscribed = [...channels, ...patterns].some((name) => {
+        return namesEventsOf(name, database);
+      });
+      if (isSubscribed) this.disconnectSubscriber(listener);
     }
   }
 

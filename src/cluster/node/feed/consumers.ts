@@ -7,7 +7,7 @@ import { assert } from '../../../base/assert.ts';
 import { badOption, KvorumError, messageOf } from '../../../base/errors.ts';
 import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
-import type { ConsumerRecord } from '../../topology/consumer-records.ts';
+import { type ConsumerRecord, isBackup, isReader } from '../../topology/consumer-records.ts';
 import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import type { Positions } from './cursor.ts';
@@ -117,7 +117,9 @@ export class Consumers {
     const latest = topology.epoch >= id ? topology : await this.#change((same) => same);
     const record = latest.consumers?.find((each) => each.id === id);
     if (record === undefined) {
-      throw cursorExpired('its consumer was removed, or has lagged for longer than its retention');
+      throw cursorExpired(
+        'its consumer, user or keyspace was removed, or it has lagged beyond its retention',
+      );
     }
     if (record.name !== registration.name) {
       const why = `the cursor belongs to the consumer "${record.name}"`;
@@ -242,19 +244,12 @@ function withConsumer(
   return { ...next, consumers: [...others, { ...record, retentionMs }] };
 }
 
-/** Only a backup consumes the changes of all keyspaces. */
-function isBackup({ database }: Registration): boolean {
-  return database === undefined;
-}
-
-/** Counts the consumers to which READERS_MAX applies. */
+/**
+ * Counts the consumers to which READERS_MAX applies. The consumers of indexes need no limit,
+ * because a member has at most one for each database.
+ */
 export function countReaders(consumers: readonly ConsumerRecord[]): number {
   return consumers.filter(isReader).length;
-}
-
-/** The consumers of indexes need no limit, because a member has at most one for each database. */
-function isReader(registration: Registration): boolean {
-  return !isBackup(registration) && registration.kind !== 'index';
 }
 
 function checkSameUse(known: ConsumerRecord, { name, user, database }: Registration): void {

@@ -85,7 +85,10 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
         );
         const existed = change.before !== undefined;
         if (!query.dryRun && !existed) reply.code(201);
-        return { ...describeChange(view, change), existed };
+        const { keyspace, plan } = describeChange(view, change);
+        const users = existed ? [] : view.resp.info.access.listUsersOf(keyspace);
+        const access = users.map((user) => `the existing user ${user} has access to it`);
+        return { keyspace, plan: { ...plan, warnings: [...plan.warnings, ...access] }, existed };
       },
     }),
     route('PATCH /v1/keyspaces/:keyspace', {
@@ -113,12 +116,15 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
 const DROP_ROUTE = route('DELETE /v1/keyspaces/:keyspace', {
   id: 'dropKeyspace',
   summary: 'Drop a keyspace with all its keys',
+  description: 'The request is refused while the rules of a user name the keyspace.',
   params: KeyspaceParams,
   query: exactObject({ dryRun, confirm: optional(text('The name of the keyspace.')) }),
   returns: ['The keyspace is dropped, unless it was a dry run.', DropResponse],
   problems: FAILURES,
   async run({ view, node: { keyspaceChanges }, params, query }) {
     const { name, number, database = number } = keyspaceChanges.findDroppable(params.keyspace);
+    const checkUsers = () => view.resp.info.access.refuseDrop({ name, number: database });
+    checkUsers();
     const keys = await view.store.countKeys(number).catch((error) => {
       if (!(error instanceof KvorumError)) throw error;
     });
@@ -128,7 +134,7 @@ const DROP_ROUTE = route('DELETE /v1/keyspaces/:keyspace', {
       const fix = `Nothing was changed. Confirm it with --yes (?confirm=${name} over HTTP).`;
       throw new KvorumError('CONFIRMATION_REQUIRED', `dropping "${name}" deletes ${what}`, fix);
     }
-    if (!query.dryRun) requireDecided(await keyspaceChanges.drop(name));
+    if (!query.dryRun) requireDecided(await keyspaceChanges.drop(name, checkUsers));
     return keys === undefined ? response : { ...response, keys };
   },
 });

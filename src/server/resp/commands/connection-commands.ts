@@ -5,7 +5,7 @@ import { printable } from '../../../base/byte-text.ts';
 import { type Address, splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { REDIS_VERSION } from '../../../base/versions.ts';
-import { databaseOf, type Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
 import { DEFAULT_USER } from '../../../parts/access/user.ts';
 import type { Account, Credentials } from '../../../redis/auth/access-control.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
@@ -50,6 +50,8 @@ const HELLO_NEEDS_LOGIN = error(
 const OTHER_DATABASE = error(
   'ERR a script cannot select another database: send SELECT before the script [BAD_OPTION]',
 );
+/** Maximum number of characters of a keyspace name that an error echoes. */
+const SHOWN_CHARACTERS_MAX = 64;
 const FAST = { keys: NO_KEYS, categories: '@fast @connection' };
 
 export const CONNECTION_COMMANDS = serverCommands('connection', [
@@ -196,7 +198,6 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
       session.protocol = 2;
       session.name = '';
       server.databases.select(session, 0);
-      session.refusedKeyspace = undefined;
       forgetTransaction(session);
       // As in Redis, a preceding CLIENT REPLY SKIP also suppresses the reply to RESET.
       if (session.replyMode !== 'skipping') session.replyMode = 'on';
@@ -226,14 +227,20 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
      * keyspace do not run in the previous one.
      */
     run(call) {
-      const { args, session } = call;
+      const { args, server, session } = call;
       const found = findSelected(call);
       if (call.script !== undefined) {
         if ('refused' in found) return found.refused;
         return found.number === call.keyspace ? OK : OTHER_DATABASE;
       }
-      session.refusedKeyspace = printable(args[1] as Buffer);
-      return 'refused' in found ? found.refused : selectKeyspace(call, found);
+      const name = printable(args[1] as Buffer);
+      if ('refused' in found) {
+        session.whyNoKeyspace = `the earlier SELECT ${name.slice(0, SHOWN_CHARACTERS_MAX)} failed`;
+        return found.refused;
+      }
+      server.databases.select(session, databaseOf(found));
+      if (name === found.name && !server.isReady()) server.databases.verifyLater(session, found);
+      return OK;
     },
   },
 ]);
@@ -344,12 +351,6 @@ function greeting({ server, session }: ClientCall): Reply {
     ...(isSentinel ? [] : [role]),
     ['modules', isSentinel ? [] : MODULE_LIST],
   ]);
-}
-
-function selectKeyspace({ server, session }: ClientCall, keyspace: Keyspace): Reply {
-  server.databases.select(session, databaseOf(keyspace));
-  session.refusedKeyspace = undefined;
-  return OK;
 }
 
 /**

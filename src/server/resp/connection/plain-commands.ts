@@ -131,7 +131,7 @@ export class PlainCommands {
 
   #take(parser: RespParser): TakeResult {
     const { session, server, isReady } = this.#dependencies;
-    if (session.transaction !== undefined || session.refusedKeyspace !== undefined) return 'other';
+    if (session.transaction !== undefined || session.whyNoKeyspace !== undefined) return 'other';
     if (session.replyMode !== 'on' || !isReady()) return 'other';
     if (server.diagnostics.bypassesFastPath || server.databases.isClosing) return 'other';
     // The parser must refuse a large argument before the login, instead of collecting it.

@@ -39,8 +39,6 @@ import {
 import type { Session } from '../../../redis/sessions/session.ts';
 import { replyMoved } from './redirects.ts';
 
-/** Maximum number of characters of a keyspace name that an error echoes. */
-const SHOWN_CHARACTERS_MAX = 64;
 const SECOND_KEYSPACE = error(
   'ERR the keys of a transaction must be in one database: send one transaction for each database',
 );
@@ -131,7 +129,7 @@ function replyWithoutRunning(
     const refused = checkAllowedForSubscriber(command, session);
     if (refused !== undefined) return refused;
   }
-  const refused = checkFailedSelect(command, session);
+  const refused = checkSelection(command, session);
   if (refused !== undefined) return refused;
   if (command.run === undefined) return error(`ERR ${command.name} needs a subcommand`);
   // Most commands pass both checks without a list of their keys.
@@ -155,7 +153,7 @@ function queue(command: ServerCommand, call: ClientCall, transaction: OpenTransa
   const unsupported = isAllowed ? place?.refused : notAllowedInTransaction(command);
   const local = place && { ...place, keyspace: keyspaceOf(call.session) };
   const refused =
-    checkFailedSelect(command, call.session) ??
+    checkSelection(command, call.session) ??
     (unsupported && transaction.rejectUnsupported(unsupported)) ??
     chooseKeyspace(command, call, transaction) ??
     checkKeyAndValueSizes(call, keys) ??
@@ -202,19 +200,13 @@ function notAllowedInTransaction(command: ServerCommand): Reply {
 /**
  * Rejects commands that follow a failed SELECT, because they were not meant for the previous
  * keyspace. Clients send further commands before they read the error, and scripts may not read it
- * at all.
+ * at all. Nor are commands that follow a drop meant for the next keyspace with that number.
  */
-function checkFailedSelect(
-  command: ServerCommand,
-  { refusedKeyspace }: Session,
-): Reply | undefined {
-  if (refusedKeyspace === undefined) return undefined;
+function checkSelection(command: ServerCommand, { whyNoKeyspace }: Session): Reply | undefined {
+  if (whyNoKeyspace === undefined) return undefined;
   const { group } = command.docs;
   if (group === 'connection' || group === 'transactions') return undefined;
-  const keyspaceName = refusedKeyspace.slice(0, SHOWN_CHARACTERS_MAX);
-  const why =
-    `${displayNameOf(command)} was not executed because the earlier SELECT ` +
-    `${keyspaceName} failed`;
+  const why = `${displayNameOf(command)} was not executed because ${whyNoKeyspace}`;
   return error(`ERR ${why}: SELECT a keyspace that exists [NO_SUCH_KEYSPACE]`);
 }
 

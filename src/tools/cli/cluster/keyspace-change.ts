@@ -70,6 +70,7 @@ Examples:
   $ kvorum keyspace drop sessions --dry-run
   $ kvorum keyspace drop sessions --yes
 
+First remove the users or ACL rules that name the keyspace, such as db=2.
 The name is free at once, and the number when all nodes are up and have erased the keys.`;
 
 interface ChangeFlags extends HttpFlags {

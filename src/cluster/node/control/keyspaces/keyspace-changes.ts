@@ -204,8 +204,11 @@ export class KeyspaceChanges {
     throw new KvorumError('BAD_OPTION', why, `To delete its keys: SELECT ${number}, then FLUSHDB.`);
   }
 
-  /** Drops a keyspace with all its keys. Rejects like findDroppable(). */
-  async drop(name: string): Promise<ChangeOutcome> {
+  /**
+   * Drops a keyspace with all its keys. Rejects like findDroppable(), and with the error of
+   * `check`, which is called again whenever a concurrent change has been decided first.
+   */
+  async drop(name: string, check?: () => void): Promise<ChangeOutcome> {
     const { number } = this.findDroppable(name);
     const sinceOf = () => findRecord(this.#map.topology.definitions, number)?.since ?? 0;
     const since = sinceOf();
@@ -214,6 +217,7 @@ export class KeyspaceChanges {
       const isGone = sinceOf() !== since && !this.definitions.some((each) => each.name === name);
       if (isGone) return latest;
       if (sinceOf() !== since) throw changedMeanwhile(name);
+      check?.();
       return withoutKeyspace(latest, this.findDroppable(name));
     });
   }
