@@ -88,6 +88,15 @@ export const CONDITION_CASES: readonly AlertCase[] = [
     warning,
   ),
   {
+    name: 'split-brain',
+    after: '3h',
+    series: {
+      ...conditionSeries('split-brain', 'n1', '1x5'),
+      ...conditionSeries('split-brain', 'n3', '1x5'),
+    },
+    fires: { KvorumSplitBrain: [{ ...JOB, ...critical }] },
+  },
+  {
     name: 'requests-refused',
     after: '3h',
     series: {

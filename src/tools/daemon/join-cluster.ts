@@ -119,6 +119,7 @@ async function requestUntilJoined(
       const timeoutMs = canStart ? SHORT_REQUEST_TIMEOUT_MS : JOIN_REQUEST_TIMEOUT_MS;
       const { agreed, clusterUuid } = await firstResponse(endpoints, async (endpoint) => {
         if (!canStart) await checkLinkToSeed(config, endpoint, security);
+        if (known !== undefined) await refuseLostSeed(endpoint, known);
         return await requestMembership({ ...endpoint, timeoutMs }, path, body);
       });
       return { topology: { ...agreed, keyspaces }, clusterUuid };
@@ -362,6 +363,19 @@ async function refuseClonedSeed(seed: TimedEndpoint, advertised: Address): Promi
   const why = `${seed.address} advertises the address of another node, ${advertised}`;
   const fix = 'If it runs on a copied disk, stop it and run kvorum clone.';
   throw new KvorumError('UNREACHABLE', why, fix);
+}
+
+/**
+ * Rejects if this node's topology has declared the seed lost. Such a seed may belong to the other
+ * half of a split brain, whose refusal must not keep this node from starting.
+ */
+async function refuseLostSeed(seed: Endpoint, { members }: AgreedTopology): Promise<void> {
+  const lost = members.filter(({ membership }) => membership === 'lost');
+  if (lost.length === 0) return;
+  const { self } = await getJson<StatusPage>(seed, '/v1/status');
+  if (!lost.some(({ id }) => id === self.id)) return;
+  const why = `${seed.address} leads to ${self.name}, which was declared lost`;
+  throw new KvorumError('UNREACHABLE', why, 'Give --join the address of a member.');
 }
 
 /** Returns the HTTP address of the node that listens at `address` for HTTP or for Redis clients. */

@@ -24,6 +24,13 @@ groups:
           summary: No node can serve reads or writes of some keys.
           remedy: Run kvorum status on each node. Restart stopped nodes, repair the network, or free space on full disks.
           docs: docs/operating/monitor.md#readiness
+      - alert: KvorumSplitBrain
+        expr: max by (job) (kvorum_condition{kind="split-brain"})
+        labels: { severity: critical }
+        annotations:
+          summary: The cluster has split into two halves that accept different writes, and grant the same locks.
+          remedy: Move all clients to one half, save the keys of the other half with kvorum export, and stop its nodes.
+          docs: docs/operating/data-centers.md#if-both-sides-have-continued
       - alert: KvorumLeaderStalled
         expr: max by (job, name) (kvorum_condition{kind="stalled-leader"})
         labels: { severity: warning }

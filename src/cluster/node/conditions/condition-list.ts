@@ -51,6 +51,7 @@ const LOG_EVENTS: Partial<Record<ConditionKind, string>> = {
   rebuilding: 'node rebuilding',
   'result-limit': 'limit near',
   'script-limit': 'limit near',
+  'split-brain': 'split brain',
   'stalled-leader': 'leader stalled',
   'subscription-limit': 'limit near',
   'transaction-limit': 'limit near',
@@ -136,15 +137,25 @@ export class ConditionList {
   #listOfRunningMembers(): HealthCondition[] {
     const { limits, map, own } = this.#sources;
     const others = map.present.filter((member) => member !== map.self && map.isRunning(member));
-    return [
+    return condenseSplit([
       ...own.list(),
       ...others.flatMap((member) => readReport(map, member)),
       ...findBrokenLinks(map),
       ...findLaggingDataCenters(map),
       ...findClusterConditions(map),
       ...findFullKeyspaces(map.topology, limits),
-    ];
+    ]);
   }
+}
+
+/**
+ * Keeps only the first report of a split brain. Also drops the warnings about lost nodes, whose
+ * advice would have the operators of each half discard the other half.
+ */
+function condenseSplit(conditions: HealthCondition[]): HealthCondition[] {
+  const split = conditions.find(({ kind }) => kind === 'split-brain');
+  if (split === undefined) return conditions;
+  return [split, ...conditions.filter(({ kind }) => kind !== split.kind && kind !== 'lost-node')];
 }
 
 /** Returns the conditions that a member reports, plus `unreported` if it has sent no report. */

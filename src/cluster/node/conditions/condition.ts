@@ -10,7 +10,10 @@
 
 import type { ServedRequests } from '../served-requests.ts';
 
-/** A `note` is advice for a healthy cluster. A `critical` condition makes requests fail or wait. */
+/**
+ * A `note` is advice for a healthy cluster. A `critical` condition makes requests fail or wait, or
+ * makes replicas diverge.
+ */
 export const SEVERITIES = ['critical', 'warning', 'note'] as const;
 
 export type Severity = (typeof SEVERITIES)[number];
@@ -30,6 +33,7 @@ const UNUSABLE_DISK = {
 } as const;
 
 const RULES = {
+  'split-brain': { severity: 'critical' },
   'requests-refused': { severity: 'critical' },
   'stalled-leader': { severity: 'critical' },
   overloaded: { severity: 'critical' },

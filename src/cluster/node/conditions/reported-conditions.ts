@@ -114,6 +114,12 @@ const TEXTS = {
     problem: `incoming commands nearly fill their memory on ${name}, so large commands may fail`,
     advice: 'send smaller commands or fewer at once, and close clients that send very slowly',
   }),
+  'split-brain': (name) => ({
+    problem: `the cluster has split into halves that accept different writes, as ${name} has found`,
+    advice:
+      'move all clients to one half, save the keys of the other half with kvorum export, and ' +
+      'stop its nodes (docs/operating/data-centers.md#if-both-sides-have-continued)',
+  }),
 } as const satisfies Partial<Record<ConditionKind, (name: string) => ConditionText>>;
 
 export type ReportedKind = keyof typeof TEXTS;

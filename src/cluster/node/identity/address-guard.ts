@@ -8,6 +8,7 @@
 // - A node whose place or address another process has serves no clients.
 // - A lost node of another data center is told so, and ends. With its neighbours, it would
 //   otherwise acknowledge writes that no survivor ever gets.
+// - Halves that have declared each other lost both go on, and report it (split-detector.ts).
 //
 // The guard asks and answers with introductions (protocol/wire/introduction.ts), whose frames have
 // no other effect.
@@ -24,6 +25,7 @@ import {
   type Introduction,
   type Standing,
 } from '../../../dynamo/protocol/wire/introduction.ts';
+import { decodeSplitProbe } from '../../../dynamo/protocol/wire/split-probe.ts';
 import {
   type FrameHeader,
   readHeader,
@@ -56,6 +58,7 @@ import type { MoveVerdict } from './move-verdict.ts';
 import { OwnAddress } from './own-address.ts';
 import { OwnMove } from './own-move.ts';
 import { RefusedNodes } from './refused-nodes.ts';
+import { SplitDetector } from './split-detector.ts';
 
 /** Interval between rounds of introductions, and minimum time between notices to one address. */
 const ROUND_MS = 250;
@@ -79,6 +82,7 @@ export interface AddressGuardDependencies extends Pick<Host, 'clock' | 'log'> {
 type IntroductionParts = Pick<Introduction, 'standing'> & Partial<Introduction>;
 
 export class AddressGuard {
+  readonly splits: SplitDetector;
   readonly #dependencies: AddressGuardDependencies;
   readonly #refused: RefusedNodes;
   readonly #lineage: Lineage;
@@ -110,6 +114,7 @@ export class AddressGuard {
     const { identity, lastAddress, log, map, rollback } = dependencies;
     this.#dependencies = dependencies;
     this.#refused = new RefusedNodes(map, log);
+    this.splits = new SplitDetector({ ...dependencies, sendSuffix: this.#sendSuffix.bind(this) });
     this.#address = lastAddress.current;
     this.#process = rollback.state.run % 2 ** 32;
     const lineage = new Lineage({ identity, lastAddress, map });
@@ -172,12 +177,12 @@ export class AddressGuard {
     return this.#twin && this.#hasTwin ? describeTwin(name, this.#twin.address) : undefined;
   }
 
-  /** The suspension of this node, and the nodes that it has refused lately. */
+  /** The suspension of this node, the nodes that it has refused lately, and a split brain. */
   listConditions(): OwnCondition[] {
     const { suspension } = this;
-    const refused = this.#refused.list();
-    if (suspension === undefined || this.#isLost) return refused;
-    return [{ kind: 'copied-disk', name: this.#name, ...suspension }, ...refused];
+    const others = [...this.#refused.list(), ...this.splits.listConditions()];
+    if (suspension === undefined || this.#isLost) return others;
+    return [{ kind: 'copied-disk', name: this.#name, ...suspension }, ...others];
   }
 
   start(): void {
@@ -200,6 +205,11 @@ export class AddressGuard {
     this.#ownAddress.isReachable = true;
     if (header.suffix === undefined && this.#move === undefined) return false;
     const { map } = this.#dependencies;
+    const probe = header.suffix && decodeSplitProbe(header.suffix);
+    if (probe !== undefined) {
+      if (!this.isSuspended) this.splits.handle(header, probe, from.address);
+      return true;
+    }
     if (header.clusterTag !== map.clusterTag) return false;
     const introduction = header.suffix && decodeIntroduction(header.suffix);
     if (introduction === undefined) return this.#move !== undefined;
@@ -382,8 +392,8 @@ export class AddressGuard {
   }
 
   /**
-   * Only a present member of this cluster can end this node. A clone has another UUID, and two
-   * sides that have given each other up must both go on.
+   * Only a present member of this cluster can end this node. A clone has another UUID, and of two
+   * halves that have given each other up, the operator chooses which one goes on.
    */
   #considerLoss({ clusterUuid, sender }: FrameHeader, { members: [lost] }: Introduction): void {
     const { identity, map } = this.#dependencies;
@@ -497,7 +507,7 @@ export class AddressGuard {
   }
 
   #send(to: Address, parts: IntroductionParts): void {
-    const { identity, lastAddress, map, rollback, send } = this.#dependencies;
+    const { lastAddress, map, rollback } = this.#dependencies;
     const members = map.members.map(({ peerAddress }, member) => ({
       number: map.nodeNumber(member),
       peerAddress,
@@ -513,6 +523,11 @@ export class AddressGuard {
       members: parts.standing === 'stranger' ? [] : members,
       ...parts,
     });
+    this.#sendSuffix(to, suffix);
+  }
+
+  #sendSuffix(to: Address, suffix: Buffer): void {
+    const { identity, map, send } = this.#dependencies;
     const w = new ByteWriter();
     const sender = {
       clusterTag: map.clusterTag,

@@ -270,6 +270,8 @@ export class RemotePeers implements Peers, Receiver {
   /** Call it at every tick of gossip. */
   tick(nowMs: number): void {
     this.#linkProbes.tick(nowMs);
+    if (this.#endpoint !== undefined)
+      this.#handlers?.addressGuard.splits.tick(nowMs, this.#endpoint);
     if (!this.#isSweeping) this.#farLinks.sweep(nowMs);
     if (nowMs < this.#fragmentsDueMs) return;
     this.#fragmentsDueMs = nowMs + FRAGMENTS_KEPT_MS;
