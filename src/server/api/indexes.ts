@@ -7,7 +7,7 @@ import { integer, type Json, optional, text } from './schema.ts';
 const IndexCopy = Type.Object({
   node: text(),
   state: Type.Enum(['absent', 'building', 'ready', 'overflowed'], {
-    description: 'An index is absent until its first query, and overflowed if it does not fit.',
+    description: 'An index is absent until its build begins, and overflowed if it does not fit.',
   }),
   documents: integer('As of the latest update, which may be a few seconds old.'),
   memoryBytes: integer(),

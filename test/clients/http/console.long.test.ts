@@ -141,8 +141,10 @@ test('the console', requires('chromium', 'the right to mount a tmpfs'), async (t
     await browser.press('Tab');
     await browser.press('Enter');
     await browser.waitForText('11 to 11 of 11 matches');
-    await until('n1 has the documents', async () => /n1\s+Ready\s+12\s/.test(await browser.text()));
-    match(await browser.text(), /Aliases\s+shelf.*price\s+NUMERIC.*n2\s+Not built\s+0\s/s);
+    await until('a node without queries has the documents too', async () => {
+      return /n1\s+Ready\s+12\s.*n2\s+Ready\s+12\s/s.test(await browser.text());
+    });
+    match(await browser.text(), /Aliases\s+shelf.*price\s+NUMERIC/s);
     equal(await browser.evaluate(`document.querySelectorAll('img, body script').length`), 0);
     await browser.type('Query', '@price:[2');
     await browser.press('Enter');

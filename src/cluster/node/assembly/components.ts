@@ -432,8 +432,8 @@ export class Components {
   }
 
   #createSearch({ search }: NodeOptions): SearchIndexes {
-    const { control, feed, host, map } = this;
-    const dependencies = { controller: control.controller, disk: host.disk, feed, map };
+    const { control, feed, host, map, servers } = this;
+    const dependencies = { controller: control.controller, disk: host.disk, feed, map, servers };
     return new SearchIndexes({ ...this.context, ...dependencies }, search);
   }
 

@@ -4,7 +4,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
-import { type IndexRecord, isKnownAs } from '../../topology/index-records.ts';
+import { type IndexRecord, isKnownAs, nameOfIndex } from '../../topology/index-records.ts';
 import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import type { SearchDependencies } from './search-context.ts';
@@ -38,9 +38,15 @@ type Dependencies = Pick<SearchDependencies, 'controller' | 'log' | 'map'>;
 /** Returns the same records if it changes nothing. It may be called several times. */
 type Change = (records: readonly IndexRecord[]) => readonly IndexRecord[];
 
+interface DropWatch {
+  readonly record: IndexRecord;
+  readonly onDrop: () => void;
+}
+
 /** If too few voters respond, the methods reject with NO_ANSWER or INDETERMINATE. */
 export class IndexDefinitions {
   readonly #dependencies: Dependencies;
+  readonly #dropWatches = new Set<DropWatch>();
 
   constructor(dependencies: Dependencies) {
     this.#dependencies = dependencies;
@@ -64,6 +70,28 @@ export class IndexDefinitions {
   /** Asks the members before it denies that an index exists, since this node may have been away. */
   async find(wanted: IndexName): Promise<IndexRecord | undefined> {
     return this.findKnown(wanted) ?? (await this.list()).find((each) => hasName(each, wanted));
+  }
+
+  /** Calls `onDrop` when this node learns that the index is dropped. Returns the cancellation. */
+  watchDrop(record: IndexRecord, onDrop: () => void): () => void {
+    const watch = { record, onDrop };
+    this.#dropWatches.add(watch);
+    return () => void this.#dropWatches.delete(watch);
+  }
+
+  /** Call it when the topology has changed. */
+  reportDrops(): void {
+    const verdicts = new Map<IndexRecord, boolean>();
+    const isDropped = (record: IndexRecord) => {
+      const latest = this.findKnown({ database: record.database, name: nameOfIndex(record) });
+      // FT.ALTER only appends words.
+      return record.words.some((word, at) => word !== latest?.words[at]);
+    };
+    for (const watch of this.#dropWatches) {
+      if (!verdicts.getOrInsertComputed(watch.record, isDropped)) continue;
+      this.#dropWatches.delete(watch);
+      watch.onDrop();
+    }
   }
 
   /**

@@ -3,6 +3,7 @@
 import type { Disk } from '../../../base/host/host.ts';
 import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { WorkKind } from '../../../dynamo/admission/background-budget.ts';
+import type { PeerCalls } from '../../../dynamo/protocol/calls/peer-call.ts';
 import type { BaseContext } from '../../../dynamo/replication/replica/base-context.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { Controller } from '../control/decisions/controller.ts';
@@ -13,6 +14,7 @@ export interface SearchDependencies extends BaseContext {
   readonly map: ClusterMap;
   readonly feed: Pick<ChangeFeed, 'consumers' | 'readKeys' | 'step'>;
   readonly controller: Pick<Controller, 'change' | 'fetchLatest' | 'isController'>;
+  readonly servers: PeerCalls;
 }
 
 export interface SearchContext extends SearchDependencies {

@@ -1,11 +1,11 @@
 // The search indexes of a node. docs/internals/search.md explains the design.
 //
 //   definitions   in the topology (index-definitions.ts)
-//   documents     in the memory of each node that has been asked (held-index.ts), and in a file
+//   documents     in the memory of each node (held-index.ts), and in a file
 //   changes       from the change feed, once for each database (database-indexes.ts)
 //
-// A node builds an index for its first query, and keeps it current from then on. No write knows of
-// any index.
+// Every node builds every index, at the latest in its next upkeep, and keeps it current from then
+// on. No write knows of any index.
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
@@ -20,6 +20,7 @@ import { acknowledgeOldest, findOwnConsumers, listAbandonedConsumers } from './i
 import { IndexDefinitions, type IndexName } from './index-definitions.ts';
 import { nameOfIndexFile, parseIndexFileName } from './index-file.ts';
 import { IndexMemory } from './index-memory.ts';
+import { BUILD_INDEX, type BuildState, surveyBuilds } from './index-survey.ts';
 import {
   createTimeSlices,
   type SearchContext,
@@ -86,6 +87,8 @@ export class SearchIndexes {
   readonly #memory: IndexMemory;
   /** The indexes of this node, by their formatted records. */
   readonly #held = new Map<string, HeldIndex>();
+  /** The indexes that a client has used through this node. They are given up after the others. */
+  readonly #used = new WeakSet<HeldIndex>();
   readonly #databases = new Map<number, DatabaseIndexes>();
   readonly #startedMs: number;
   #nextUpkeepMs = 0;
@@ -109,6 +112,7 @@ export class SearchIndexes {
     this.#memory = new IndexMemory(dependencies, options.heapBytesMax);
     this.#startedMs = dependencies.clock.monotonicMs();
     this.definitions = new IndexDefinitions(dependencies);
+    dependencies.servers.handle(BUILD_INDEX, (text) => this.#buildForPeer(text));
   }
 
   get figures(): SearchFigures {
@@ -164,7 +168,7 @@ export class SearchIndexes {
     return this.definitions.known.flatMap((record) => this.stateOf(record) ?? []);
   }
 
-  /** Returns undefined if this node has not been asked for the index. */
+  /** Returns undefined if this node has not begun to build the index. */
   stateOf(record: IndexRecord): IndexState | undefined {
     const held = this.#held.get(formatIndexRecord(record));
     if (held === undefined) return undefined;
@@ -188,7 +192,13 @@ export class SearchIndexes {
     }
   }
 
-  /** Begins to build an index, because its first query is likely to come to this node. */
+  /** Waits until the other live nodes have built the index, or until the monotonic time `endMs`. */
+  surveyBuilds(name: IndexName, endMs: number): Promise<BuildState> {
+    const findRecord = () => this.definitions.findKnown(name);
+    return surveyBuilds(this.#context, { findRecord, endMs });
+  }
+
+  /** Begins to build an index without waiting for the upkeep. */
   build(name: IndexName): void {
     const record = this.definitions.findKnown(name);
     if (record !== undefined) this.#databaseOf(record).build(this.#hold(record));
@@ -208,6 +218,7 @@ export class SearchIndexes {
 
   /** Call it when the topology has changed. */
   followTopology(): void {
+    this.definitions.reportDrops();
     if (this.#held.size === 0) return;
     const defined = new Set(this.definitions.known.map(formatIndexRecord));
     for (const [text, held] of this.#held) {
@@ -229,6 +240,16 @@ export class SearchIndexes {
     await Promise.all(closing);
   }
 
+  /** An unknown definition counts as being built, because this node is about to learn of it. */
+  #buildForPeer(text: string): BuildState {
+    const record = this.definitions.known.find((each) => formatIndexRecord(each) === text);
+    if (record === undefined) return { isBuilding: true, overflow: undefined };
+    const held = this.#hold(record);
+    this.#databaseOf(record).build(held);
+    const overflow = held.overflow?.error.message;
+    return { isBuilding: overflow === undefined && !this.#isReady(held), overflow };
+  }
+
   /** Shows this node the latest topology, in which the index may have another definition. */
   async #openRecord<Prepared>(
     record: IndexRecord,
@@ -245,6 +266,9 @@ export class SearchIndexes {
       throw error;
     }
     const latest = known ?? this.#hold(record, definition);
+    // An index that has given way to the used indexes may fit in the place of an unused index.
+    if (!this.#used.has(latest)) latest.overflow = undefined;
+    this.#used.add(latest);
     const database = this.#databaseOf(record);
     const earlier = this.#isReady(latest) ? undefined : this.#findStandIn(latest, prepared, use);
     if (earlier !== undefined) {
@@ -332,15 +356,16 @@ export class SearchIndexes {
   }
 
   /** Lets the indexes that have overflowed be built at once, because memory can be freed. */
-  #endOverflowRests(): void {
-    for (const held of this.#held.values()) {
+  #endOverflowRests(indexes: Iterable<HeldIndex> = this.#held.values()): void {
+    for (const held of indexes) {
       held.overflow &&= { ...held.overflow, atMs: Number.NEGATIVE_INFINITY };
     }
   }
 
   /**
-   * Gives up indexes until the others fit: first the dropped indexes, then the largest index that
-   * is being built, and only then the index that has grown.
+   * Gives up indexes until the others fit: first the dropped indexes, then the indexes that no
+   * client has used through this node, then the largest index that is being built, and only then
+   * the index that has grown.
    */
   #keepWithinMemory(grown: HeldIndex): void {
     const memory = this.#memory;
@@ -351,11 +376,19 @@ export class SearchIndexes {
     const dropped = this.#listDropped();
     dropped.sort((a, b) => Number(this.#isReady(a)) - Number(this.#isReady(b)));
     for (const held of dropped) if (memory.usedShare > 1) this.#discard(held);
-    const building = [...this.#held.values()].filter((held) => !this.#isReady(held));
-    building.sort((a, b) => b.documents.memoryBytes - a.documents.memoryBytes);
-    for (const held of new Set([...building, grown])) {
+    const all = [...this.#held.values()];
+    all.sort((a, b) => b.documents.memoryBytes - a.documents.memoryBytes);
+    const building = all.filter((held) => !this.#isReady(held));
+    // An index that has overflowed before will probably fail again, so it displaces no other.
+    const mayDisplace = this.#used.has(grown) && grown.overflow === undefined;
+    const unused = (mayDisplace ? all : [...building, grown]).filter(
+      (held) => !this.#used.has(held),
+    );
+    for (const held of new Set([...unused, ...building, grown])) {
       if (memory.usedShare > 1 && held.documents.memoryBytes > held.emptyBytes) this.#giveUp(held);
     }
+    // If they have given way in vain, the next upkeep builds them again.
+    if (mayDisplace && grown.overflow !== undefined) this.#endOverflowRests(unused);
   }
 
   #giveUp(held: HeldIndex): void {
@@ -371,9 +404,10 @@ export class SearchIndexes {
   }
 
   async #runUpkeep(nowMs: number): Promise<void> {
-    const { clock, log } = this.#context;
+    const { clock, log, map } = this.#context;
     try {
-      if (!this.#hasListedFiles && !this.#isClosed) await this.#holdSavedIndexes();
+      if (!this.#hasListedFiles && !this.#isClosed) await this.#removeStaleFiles();
+      if (map.isPresent(map.self)) for (const record of this.definitions.known) this.#hold(record);
       for (const held of this.#held.values()) {
         this.#memory.update(held);
         if (held.droppedMs === undefined) this.#databaseOf(held.record).build(held);
@@ -389,15 +423,14 @@ export class SearchIndexes {
     this.#nextUpkeepMs = clock.monotonicMs() + UPKEEP_INTERVAL_MS;
   }
 
-  /** Resumes the indexes that this node has held before its start, and removes stale files. */
-  async #holdSavedIndexes(): Promise<void> {
+  /** Removes the files of the indexes that were dropped while this node was down. */
+  async #removeStaleFiles(): Promise<void> {
     const { disk } = this.#context;
     for (const name of await disk.list()) {
       const fileName = parseIndexFileName(name);
       if (fileName === undefined) continue;
-      const record = this.definitions.known.find((each) => nameOfIndexFile(each) === fileName);
-      if (record === undefined) await disk.remove(name);
-      else this.#hold(record);
+      const isDefined = this.definitions.known.some((each) => nameOfIndexFile(each) === fileName);
+      if (!isDefined) await disk.remove(name);
     }
     this.#hasListedFiles = true;
   }

@@ -14,6 +14,7 @@ import { SURVEY_DISKS } from '../../../cluster/node/control/members/disk-survey.
 import { REPORT_TRANSFER } from '../../../cluster/node/control/members/transfer-survey.ts';
 import { EXCHANGE_SCALING } from '../../../cluster/node/control/scaling/scale-exchange.ts';
 import { REPORT_PENDING_SLOTS } from '../../../cluster/node/intent-upgrade.ts';
+import { BUILD_INDEX } from '../../../cluster/node/search/index-survey.ts';
 import { IS_ALIVE, ServerLink } from '../../../cluster/node/server-link.ts';
 import { MACHINE_CALL } from '../../../redis/services/machine/machine.ts';
 import { MONITOR_CALL } from '../../../redis/services/machine/monitor-relay.ts';
@@ -246,6 +247,11 @@ const SAMPLES = {
       { error: undefined, total: 1, rows: [['a', ['b', null]]], cursorId: 300 },
       '00 01 01 02 010161 02 02 010162 00 01ac02',
     ],
+  ),
+  'build-index': sample(
+    BUILD_INDEX,
+    ['a', '7f 0161'],
+    [{ isBuilding: false, overflow: 'b' }, '00 010162'],
   ),
 } satisfies Record<CallName, unknown>;
 

@@ -56,6 +56,7 @@ export const CALL_KINDS = {
   'deliver-batch': 113,
   'fetch-announcement': 114,
   'use-cursor': 120,
+  'build-index': 127,
 } as const;
 
 export type CallName = keyof typeof CALL_KINDS;

@@ -141,7 +141,7 @@ function formatSortKey({ sortValue }: Row): Reply {
   return toBytes(typeof sortValue === 'number' ? `#${formatNumber(sortValue)}` : `$${sortValue}`);
 }
 
-/** What a node knows of an index that it is still building, or that does not fit. */
+/** What this node knows of an index that a node is still building, or that does not fit. */
 interface IncompleteIndex {
   readonly memoryBytes: number;
   /** The reason if the index does not fit. */
@@ -159,10 +159,10 @@ export interface CursorCounts {
 
 interface NodeFigures {
   readonly cursors?: CursorCounts;
-  readonly incomplete?: IncompleteIndex;
+  readonly incomplete?: IncompleteIndex | undefined;
 }
 
-/** `documents` is the number of documents that have not expired. An incomplete index is empty. */
+/** `documents` is the number of documents that have not expired. */
 export function infoReply(
   index: SearchIndex,
   documents: number,

@@ -41,7 +41,7 @@ export function IndexesPage({ route }: { readonly route: readonly string[] }): C
   return page(
     {
       title: 'Indexes',
-      note: 'A node builds an index for its first query, and then holds all of it in memory.',
+      note: 'Every node builds every index, and holds all of it in memory.',
     },
     whenLoaded(loaded, (report) => {
       const indexes = report.indexes.toSorted((one, other) => {

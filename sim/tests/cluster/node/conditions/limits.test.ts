@@ -9,7 +9,7 @@ import { findServerConditions } from '../../../../../src/tools/daemon/process-co
 import type { RedisCluster } from '../../../../cluster/redis-cluster.ts';
 import { NOTICED_MS } from '../../../../oracles/health-oracle.ts';
 import { RedisScenario } from '../../../../scenarios/test-scenario.ts';
-import { beginSearch, queryOf } from '../../../../scenarios/test-search-scenario.ts';
+import { beginSearch, queryOf, UPKEEP_MS } from '../../../../scenarios/test-search-scenario.ts';
 
 const MIB = 1024 * 1024;
 const VECTORS = 'SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 8192 DISTANCE_METRIC L2'.split(' ');
@@ -18,7 +18,10 @@ const VECTORS = 'SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 8192 DISTANCE_METRIC L2
 function checkConditions(cluster: RedisCluster, expected: readonly string[]): void {
   for (const node of cluster.running()) {
     deepEqual(
-      node.conditions().map(({ kind, name }) => `${kind} ${name}`),
+      node
+        .conditions()
+        .map(({ kind, name }) => `${kind} ${name}`)
+        .sort(),
       expected,
     );
   }
@@ -34,26 +37,34 @@ test('all nodes name an index that is nearly full or full, until it is not', asy
     return await scenario.send('n2', ...queryOf('*', 'large'));
   };
   const check = async (expected: readonly string[], problem?: RegExp) => {
-    await world.runFor(NOTICED_MS);
+    await world.runFor(UPKEEP_MS + NOTICED_MS);
     checkConditions(cluster, expected);
     for (const name of problem === undefined ? [] : cluster.names) {
-      const [condition] = nodeOf(name).conditions();
+      const condition = nodeOf(name)
+        .conditions()
+        .find((each) => each.name === 'n2');
       match(condition?.problem ?? '', problem as RegExp);
       match(condition?.advice ?? '', /^raise --memory, .*drop an index$/);
     }
   };
+  const onAllNodes = (kind: string) => cluster.names.map((name) => `${kind} ${name}`);
   const findShare = () => figuresOf('n2').memoryBytes / figuresOf('n2').memoryBytesMax;
   await scenario.send('n2', 'FT.CREATE', 'large', 'PREFIX', 1, 'v:', ...VECTORS);
   while (findShare() < 0.7) await addVector();
   await check([]);
   while (findShare() < 0.8) await addVector();
-  await check(['index-nearly-full n2'], /indexes of n2 are nearly full, and the largest is large/);
+  await check(
+    onAllNodes('index-nearly-full'),
+    /indexes of n2 are nearly full, and the largest is large/,
+  );
   while (Array.isArray(await addVector()));
-  await check(['index-full n2'], /the index large does not fit into n2/);
+  await check(onAllNodes('index-full'), /the index large does not fit into n2/);
   await scenario.send('n1', 'DEL', ...keys.splice(10));
+  // A node without queries tries the index again after this time.
+  await world.runFor(30_000);
   await check([]);
   while (Array.isArray(await addVector()));
-  await check(['index-full n2']);
+  await check(onAllNodes('index-full'));
   equal(await scenario.send('n3', 'FT.DROPINDEX', 'large'), 'OK');
   await check([]);
 });

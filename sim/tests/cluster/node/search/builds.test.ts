@@ -195,6 +195,52 @@ test('FT.INFO does not wait for a long build, and says that it is running', asyn
   deepEqual(readInfo(late, 'num_docs', 'indexing', 'percent_indexed'), ['2', '0', '1']);
 });
 
+test('FT.INFO calls an index complete only when every live node has built it', async (t) => {
+  const { scenario, cluster, nodeOf } = await beginSearch();
+  const describe = async () => {
+    return readInfo(await scenario.send('n1', 'FT.INFO', 'second'), 'num_docs', 'indexing');
+  };
+  const listAllStates = () => cluster.running().map((node) => listStates(node).at(-1));
+  for (const change of [CREATE.with(1, 'second'), 'FT.ALTER second SCHEMA ADD a TAG'.split(' ')]) {
+    const release = holdSteps(t, nodeOf('n3'), 'copies');
+    equal(await scenario.send('n1', ...change), 'OK');
+    deepEqual(await describe(), ['2', '1']);
+    release();
+    deepEqual(await describe(), ['2', '0']);
+    deepEqual(listAllStates(), Array(3).fill('second ready'));
+  }
+  await scenario.crash('n3');
+  deepEqual(await describe(), ['2', '0']);
+});
+
+test('a restarted node and a new node build the indexes without a query', async () => {
+  const { scenario, cluster, world, nodeOf } = await beginSearch();
+  await scenario.crash('n3');
+  equal(await scenario.send('n1', ...CREATE.with(1, 'second')), 'OK');
+  await scenario.start('n3');
+  ok(await world.settle(cluster.join('n4')));
+  await world.runFor(UPKEEP_MS);
+  for (const name of cluster.names) {
+    deepEqual(listStates(nodeOf(name)), ['docs ready', 'second ready'], name);
+  }
+});
+
+test('an index without queries gives way, and FT.INFO through any node says so', async () => {
+  const { scenario, world, nodeOf } = await beginSearch(3, SMALL_MEMORY);
+  const create = (name: string) => CREATE_VECTORS.split(' ').with(1, name);
+  for (let at = 0; at < 40; at++) await scenario.send('n1', 'HSET', `v:${at}`, 'v', VECTOR);
+  equal(await scenario.send('n1', ...create('first')), 'OK');
+  await world.runFor(UPKEEP_MS);
+  equal(await scenario.send('n1', ...create('second')), 'OK');
+  await world.runFor(UPKEEP_MS);
+  deepEqual(listStates(nodeOf('n2')).slice(1), ['first ready', 'second overflowed']);
+  equal(keysOf(await scenario.sendAll('n2', [queryOf('*', 'second')])).length, 40);
+  deepEqual(listStates(nodeOf('n2')).slice(1), ['first overflowed', 'second ready']);
+  const info = await scenario.send('n1', 'FT.INFO', 'first');
+  deepEqual(readInfo(info, 'num_docs', 'indexing', 'percent_indexed'), ['40', '0', '0']);
+  match(String(readInfo(info, 'last indexing error')), /first does not fit into node n2/);
+});
+
 test('an index that does not fit can be described, and dropped with its documents', async () => {
   const { scenario } = await beginSearch(3, SMALL_MEMORY);
   equal(await scenario.send('n1', ...CREATE_VECTORS.split(' ')), 'OK');

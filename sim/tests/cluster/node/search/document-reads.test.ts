@@ -15,14 +15,14 @@ const DOCUMENTS = 300;
 const PADDING = '.'.repeat(3_000);
 
 /** Counts the objects with more than a version that the members send from now on. */
-function countValues(t: TestContext, nodes: readonly Node[]) {
+function countValues(t: TestContext, nodes: readonly Node[], reader?: Node) {
   return nodes.map(({ feed: { member } }) => {
     const sent = { values: 0, kinds: new Set<string>() };
     const respond = member.respond.bind(member);
     t.mock.method(member, 'respond', async (request: FeedRequest, sender: number) => {
       const reply = await respond(request, sender);
       sent.kinds.add(request.kind);
-      if (reply.kind === 'feed-states') {
+      if (reply.kind === 'feed-states' && sender === (reader?.servers.number ?? sender)) {
         sent.values += reply.states.filter(({ object }) => object.length > 500).length;
       }
       return reply;
@@ -67,7 +67,7 @@ test('a build reads each document once, also from the replicas of other groups',
   const { cluster, world, nodeOf, fill, find } = await beginSearch(6);
   await fill(DOCUMENTS, 1_000);
   await world.runFor(100);
-  const sent = countValues(t, cluster.names.map(nodeOf));
+  const sent = countValues(t, cluster.names.map(nodeOf), nodeOf('n2'));
   equal((await find('n2')).length, DOCUMENTS + 2);
   const total = sent.reduce((sum, { values }) => sum + values, 0);
   equal(total, DOCUMENTS);

@@ -107,7 +107,7 @@ test('a dropped index soon leaves no memory, no file and no consumer', async () 
   await find('n2');
   await world.runFor(UPKEEP_MS);
   equal((await listFiles()).length, 1);
-  equal(cluster.node('n3')?.metrics().consumers.length, 2);
+  equal(cluster.node('n3')?.metrics().consumers.length, 3);
   await scenario.send('n3', 'FT.DROPINDEX', 'docs');
   await world.runFor(MINUTE_MS + 2 * UPKEEP_MS);
   deepEqual([await listFiles(), figuresOf('n2').memoryBytes], [[], 0]);
@@ -132,7 +132,11 @@ test('queries see each write while a node is replaced, and its consumer then end
   ok(movingCount > 3, `${movingCount} queries have run during the move`);
   await world.runFor(UPKEEP_MS);
   const { consumers } = nodeOf('n1').metrics();
-  deepEqual(consumers.map(({ name }) => name).sort(), ['search:n1:0', 'search:n2:0']);
+  deepEqual(consumers.map(({ name }) => name).sort(), [
+    'search:n1:0',
+    'search:n2:0',
+    'search:n4:0',
+  ]);
 });
 
 test('the indexes of the nodes do not count among the 256 consumers', async () => {

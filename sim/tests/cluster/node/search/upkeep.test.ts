@@ -125,6 +125,7 @@ test('a damaged file is replaced by a copy of all keys', async () => {
   const cutFile = async () => {
     const file = await disk.open((await disk.list()).find(parseIndexFileName) as string);
     await file.truncate(file.size() >> 1);
+    await file.sync();
     await file.close();
   };
   await world.settle(cutFile());

@@ -1,5 +1,6 @@
 // Runs FT.INFO. It counts the documents exactly if the index is complete within a few seconds.
-// Otherwise it describes what this node holds, so that any index can be inspected.
+// Otherwise it describes what this node holds, so that any index can be inspected. It calls the
+// index complete only if every live node has built it.
 
 import { hasCode } from '../../../../base/errors.ts';
 import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
@@ -22,9 +23,13 @@ export async function describeIndex(call: ClientCall, search: SearchIndexes): Pr
   };
   try {
     const index = await openIndex(call, search, { name: indexNameOf(call), checkActive });
+    const name = { ...indexNameOf(call), name: index.definition.name };
+    const { isBuilding, overflow } = await search.surveyBuilds(name, endMs);
     const documents = await search.run(index.count(store.wallMs()));
-    const cursors = server.cursors.count({ ...indexNameOf(call), name: index.definition.name });
-    return infoReply(index, documents, session.protocol, { cursors });
+    const cursors = server.cursors.count(name);
+    const isComplete = !isBuilding && overflow === undefined;
+    const incomplete = isComplete ? undefined : { memoryBytes: index.memoryBytes, overflow };
+    return infoReply(index, documents, session.protocol, { cursors, incomplete });
   } catch (error) {
     if (hasCode(error, 'OUT_OF_MEMORY')) return await describeIncomplete(call, search, error);
     if (error !== WAITED_TOO_LONG && !hasCode(error, 'OVERLOADED')) throw error;
