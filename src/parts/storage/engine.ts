@@ -249,8 +249,6 @@ export interface Engine extends Reader {
    * none.
    */
   newestTime(): number;
-  /** Whether the directory has a manifest that release 0.6.0 cannot read. */
-  hasNewestFormat(): boolean;
   /** Returns the sequence of the last write, whether or not it is durable. */
   lastSequence(): number;
   /** Returns the sequence up to which all writes survive a power cut. */

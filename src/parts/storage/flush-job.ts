@@ -16,7 +16,6 @@ import { type ArenaImage, RecordArena } from './memtable/record-arena.ts';
 import { MemtableSource } from './merge/memtable-source.ts';
 import { runMerge } from './merge/paced-merge.ts';
 import { SingleTable } from './merge/single-table.ts';
-import type { WritableFormat } from './sstable/sstable-format.ts';
 import { type TableInfo, tableName } from './table-entry.ts';
 import { valuesName } from './values/value-file.ts';
 
@@ -25,8 +24,6 @@ export interface FlushJob {
   /** File number of the table. */
   readonly number: number;
   readonly valuesNumber: number;
-  /** Defaults to the newest format. */
-  readonly format?: WritableFormat;
   /** Values of this length or more go into the value file. */
   readonly largeValueBytes: number;
   /** The drops to apply. Entries that they hide are omitted from the table. */
@@ -68,7 +65,6 @@ export async function runJob(
     isSynced: true,
     // Level-0 tables are compacted soon, so compressing them costs more than it saves.
     compression: false,
-    format: job.format,
     expectedEntries: source.count,
     largeValueBytes,
     stripper,

@@ -123,7 +123,6 @@ export class Flusher {
       image: memtable.image,
       number: tables.takeNumbers(1),
       valuesNumber: tables.takeNumbers(1),
-      format: tables.writtenFormat,
       largeValueBytes,
       drops: tables.drops.upTo(memtable.lastSequence).drops(),
       droppedUpTo: memtable.lastSequence,

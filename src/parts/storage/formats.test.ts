@@ -134,7 +134,7 @@ test('a table of format 6 has the bytes of its example', async () => {
     tableRemoval('\0*\x07user:2', 8),
     examplePointerEntry(),
   ];
-  await tests.run(() => tests.write(1, entries, { format: 6 }));
+  await tests.run(() => tests.writeFormat6(1, entries));
   // Table 1 has `user:1` = `ada` (sequence 9), `user:17` = `alan` (300), a removal of `user:2` (8)
   // and `user:3` = the first value of value file 2 (7), all in slot 0x2a07.
   const expected = `

@@ -439,10 +439,6 @@ export class LogStructuredEngine implements Engine {
     return this.#memtables.summary.newestTime;
   }
 
-  hasNewestFormat(): boolean {
-    return this.#tables.hasNewestFormat;
-  }
-
   snapshot(): Snapshot {
     if (!this.#memtables.active.isEmpty) this.#seal();
     const [, ...sealed] = this.#memtables.newestFirst();

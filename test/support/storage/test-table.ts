@@ -1,11 +1,15 @@
 // Shared by the tests of this folder: tables on the disk of a simulated machine.
 
+import { mock } from 'node:test';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { crc32 } from '../../../src/base/checksum.ts';
 import type { Disk } from '../../../src/base/host/host.ts';
 import { EntrySpan } from '../../../src/parts/storage/entry-span.ts';
 import type { MergeSource } from '../../../src/parts/storage/merge/entry-merge.ts';
 import { BlockCache } from '../../../src/parts/storage/sstable/block-cache.ts';
 import { hashOfTableKey } from '../../../src/parts/storage/sstable/filter.ts';
+import { PrefixIndexWriter } from '../../../src/parts/storage/sstable/prefix-index-writer.ts';
+import { FOOTER_BYTES } from '../../../src/parts/storage/sstable/sstable-format.ts';
 import {
   openTable,
   type Table,
@@ -53,6 +57,23 @@ export class TestTables {
     const info = await writer.finish();
     await file.close();
     await this.disk.syncDirectory();
+    return info;
+  }
+
+  /** Writes a table of format 6, as release 0.6.0 did: without a prefix index. */
+  async writeFormat6(number: number, entries: readonly TableEntry[]): Promise<TableFile> {
+    const omissions = [
+      mock.method(PrefixIndexWriter.prototype, 'add', () => undefined),
+      mock.method(PrefixIndexWriter.prototype, 'finish', () => 0),
+    ];
+    const info = await this.write(number, entries).finally(() => {
+      for (const omission of omissions) omission.mock.restore();
+    });
+    const bytes = Buffer.from(this.bytesOf(number));
+    const footer = bytes.subarray(-FOOTER_BYTES);
+    footer.writeUInt32BE(6, 24);
+    footer.writeUInt32BE(crc32(footer.subarray(0, 28)), 28);
+    await this.replace(tableName(number), bytes);
     return info;
   }
 

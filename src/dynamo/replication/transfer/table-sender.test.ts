@@ -1,10 +1,9 @@
-import { equal, ok, rejects } from 'node:assert/strict';
+import { equal, rejects } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import {
   TransferScenario,
   WHOLE_KEYSPACE,
 } from '../../../../test/support/replication/transfer-scenario.ts';
-import { decodeFooter, FOOTER_BYTES } from '../../../parts/storage/sstable/sstable-format.ts';
 import { TABLES_PER_RECEIVER, TableSender } from './table-sender.ts';
 
 /** Returns a sender that has three tables for each of the nodes 3 and 4, and room for two more. */
@@ -35,30 +34,6 @@ async function openBusySender() {
   }
   return { declareDown, orderTable, readTable, respond, world };
 }
-
-test('a table has a prefix index only if the whole cluster can read it', async () => {
-  let release = 6;
-  const scenario = await TransferScenario.open({ needsEarlierFormat: () => release === 6 });
-  const { receiver, sender, world } = scenario;
-  await scenario.putMany(sender, 'key', 100, { bytes: 100 });
-  await scenario.flush(sender);
-  const tables = new TableSender(sender.context);
-  const { order } = receiver.engine.transfers.receive(WHOLE_KEYSPACE);
-  for (const [id, recorded] of [6, 7].entries()) {
-    release = recorded;
-    const request = { id, range: WHOLE_KEYSPACE, order, watermarks: [] };
-    const files = await world.settle(tables.respond({ kind: 'transfer-write', ...request }, 3));
-    ok(files.kind === 'transfer-written');
-    const end = {
-      file: 'table',
-      offset: files.table - FOOTER_BYTES,
-      length: FOOTER_BYTES,
-    } as const;
-    const read = await world.settle(tables.respond({ kind: 'transfer-read', id, ...end }, 3));
-    ok(read.kind === 'transfer-bytes');
-    equal(decodeFooter(read.bytes, order.number, files.table).format, recorded);
-  }
-});
 
 test('a receiver that is down loses its tables to a receiver that waits', async (t) => {
   const { declareDown, orderTable, readTable } = await openBusySender();

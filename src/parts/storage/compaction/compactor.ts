@@ -352,7 +352,6 @@ export class Compactor {
       numbersCount,
       moves: { ...moves, largeValueBytes, numbersFrom: tables.takeNumbers(moves.numbersCount) },
       compressedFromLevel: options.lastLevel,
-      format: tables.writtenFormat,
       verifies: options.verifies,
       drops: tables.drops.settled.drops(),
       droppedUpTo: tables.drops.settledUpTo,

@@ -8,7 +8,6 @@ import type { RemovalRetention } from '../engine.ts';
 import type { EntrySpan } from '../entry-span.ts';
 import type { ExpiryStripper } from '../expiry-filter.ts';
 import type { MergeOutput } from '../merge/paced-merge.ts';
-import type { WritableFormat } from '../sstable/sstable-format.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import {
   compareTableKeys,
@@ -43,8 +42,6 @@ export interface OutputRequest {
    * will soon be read and rewritten.
    */
   readonly compressedFromLevel: number;
-  /** Defaults to the newest format. */
-  readonly format?: WritableFormat;
   /** The drops to apply. Entries that they hide are omitted. */
   readonly drops: readonly Drop[];
   /** `drops` contains all drops up to this sequence. */
@@ -178,7 +175,6 @@ export class OutputTables implements MergeOutput {
     const expectedEntries = this.#expectedEntries;
     this.#writer = new TableWriter(this.#file, number, {
       compression,
-      format: this.#job.format,
       expectedEntries,
       expiry: this.#stripper.filter,
     });

@@ -17,7 +17,6 @@ import { keyAt } from '../compaction/key-region.ts';
 import { type ExpiryFilter, NEVER, NO_EXPIRY } from '../expiry-filter.ts';
 import { JOB_BUFFER_BYTES } from '../files/job-buffers.ts';
 import { BYTES_PER_PACE_CHECK } from '../paced-job.ts';
-import { TABLE_FORMAT } from '../sstable/sstable-format.ts';
 import { decodeSample } from '../sstable/table-sample.ts';
 import {
   POINTER,
@@ -312,7 +311,6 @@ test('a transfer closes its inputs even if its output cannot be closed', async (
     ownNumber: 101,
     sequence: 9,
     bytesMax: 1,
-    format: TABLE_FORMAT,
     inputs,
     bounds: { from: keyAt(0), to: keyAt(RUN_ENTRIES) },
     drops: [],

@@ -5,7 +5,6 @@ import type { DiskFile } from '../../../base/host/host.ts';
 import type { EntrySpan } from '../entry-span.ts';
 import type { ExpiryStripper } from '../expiry-filter.ts';
 import type { AppendedFile } from '../files/whole-file.ts';
-import type { WritableFormat } from '../sstable/sstable-format.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import { type TableFile, VALUE } from '../table-entry.ts';
 import type { TransferFile } from '../table-transfer.ts';
@@ -20,7 +19,6 @@ export interface SingleTableOptions {
   /** Whether the files are synced while they are written, and by finish(). */
   readonly isSynced: boolean;
   readonly compression: boolean;
-  readonly format?: WritableFormat | undefined;
   readonly expectedEntries: number;
   /** Values of this length or more go into the value file. */
   readonly largeValueBytes: number;
@@ -79,8 +77,8 @@ export class SingleTable implements MergeOutput {
 
   /** Adds the first entry, or a large value. */
   async #addSlowly(entry: EntrySpan, isLarge: boolean): Promise<void> {
-    const { compression, expectedEntries, format, numbers, stripper } = this.#options;
-    const options = { compression, expectedEntries, format, expiry: stripper.filter };
+    const { compression, expectedEntries, numbers, stripper } = this.#options;
+    const options = { compression, expectedEntries, expiry: stripper.filter };
     this.#table ??= new TableWriter(await this.#create('table'), numbers.table, options);
     if (isLarge) {
       this.#values ??= new ValueWriter(await this.#create('values'), numbers.values);

@@ -70,7 +70,7 @@ test('a cursor finds exactly the keys with a prefix, with an index and without',
     const tests = new TestTables();
     const entries = entriesAt(places, 700);
     await tests.run(async () => {
-      await tests.write(1, entries, { format });
+      await (format === 6 ? tests.writeFormat6(1, entries) : tests.write(1, entries));
       const table = await tests.open(1);
       for (const [text, cutBytes] of prefixes) {
         const prefix = text.slice(0, Math.max(1, text.length - (cutBytes % 3))) || 'a';
@@ -109,7 +109,7 @@ test('a cursor reads a block for each match, or without an index for each slot',
   const blocksRead: number[] = [];
   await tests.run(async () => {
     for (const format of [6, 7] as const) {
-      await tests.write(format, entries, { format });
+      await (format === 6 ? tests.writeFormat6(format, entries) : tests.write(format, entries));
       const table = await tests.open(format);
       equal((await scan(table, rangesOf('key:00123'))).length, 10);
       blocksRead.push(Math.round(table.stats().bytesRead / 4_100));
@@ -124,7 +124,7 @@ test('the index takes a few bytes for a key, and almost none within a hash tag',
   const tests = new TestTables();
   const measure = async (places: readonly Place[], number: number) => {
     const entries = entriesAt(places, 0);
-    const without = await tests.write(number, entries, { format: 6 });
+    const without = await tests.writeFormat6(number, entries);
     return ((await tests.write(number + 1, entries)).bytes - without.bytes) / entries.length;
   };
   await tests.run(async () => {

@@ -45,9 +45,8 @@ import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 import { decodeSample } from './table-sample.ts';
 
 export const TABLE_FORMAT = 7;
-/** The format that release 0.6.0 reads and writes. */
+/** The format that releases 0.5.0 and 0.6.0 have written. */
 export const FORMAT_WITHOUT_PREFIX_INDEX = 6;
-export type WritableFormat = typeof TABLE_FORMAT | typeof FORMAT_WITHOUT_PREFIX_INDEX;
 const EARLIER_FORMATS = [3, 4, 5, FORMAT_WITHOUT_PREFIX_INDEX];
 export const FOOTER_BYTES = 36;
 /** The magic number: "KVTB" in ASCII. */
@@ -65,14 +64,14 @@ export function tableCorruption(number: number, offset: number, what: string): E
   return corruptionAt(tableName(number), offset, what);
 }
 
-export function encodeFooter(layout: Layout, number: number, format = TABLE_FORMAT): Buffer {
+export function encodeFooter(layout: Layout, number: number): Buffer {
   const footer = Buffer.alloc(FOOTER_BYTES);
   footer.writeUIntBE(layout.blocksBytes, 2, 6);
   footer.writeUInt32BE(layout.filterBytes, 8);
   footer.writeUInt32BE(layout.indexBytes, 12);
   footer.writeUInt32BE(layout.propertiesBytes, 16);
   footer.writeUInt32BE(number, 20);
-  footer.writeUInt32BE(format, 24);
+  footer.writeUInt32BE(TABLE_FORMAT, 24);
   footer.writeUInt32BE(crc32(footer.subarray(0, 28)), 28);
   footer.writeUInt32BE(MAGIC, 32);
   return footer;

@@ -26,13 +26,7 @@ import type { Extent } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
 import { IndexedBlocksWriter } from './indexed-blocks-writer.ts';
 import { PrefixIndexWriter } from './prefix-index-writer.ts';
-import {
-  encodeFooter,
-  encodeProperties,
-  type Layout,
-  TABLE_FORMAT,
-  type WritableFormat,
-} from './sstable-format.ts';
+import { encodeFooter, encodeProperties, type Layout } from './sstable-format.ts';
 import { TableSampler } from './table-sample.ts';
 
 export interface TableWriterOptions {
@@ -45,7 +39,6 @@ export interface TableWriterOptions {
   readonly expectedEntries: number;
   /** Determines expiries and marks. By default nothing expires, and entries have all marks. */
   readonly expiry?: ExpiryFilter;
-  readonly format?: WritableFormat | undefined;
 }
 
 /** Size of one write, large enough that writing costs little compared with encoding the bytes. */
@@ -67,8 +60,7 @@ export class TableWriter {
   readonly #expiry: ExpiryFilter;
   readonly #blocks: IndexedBlocksWriter;
   readonly #copies: IndexedBlocksWriter;
-  readonly #format: WritableFormat;
-  readonly #prefixIndex: PrefixIndexWriter | undefined;
+  readonly #prefixIndex: PrefixIndexWriter;
   /** The marks of each entry of the current block, their union, and the size of marked entries. */
   readonly #entryMarks = new ByteWriter();
   #blockMarks = 0;
@@ -99,8 +91,7 @@ export class TableWriter {
     const store = (payload: Buffer, compression: boolean) => this.#writePiece(payload, compression);
     this.#blocks = new IndexedBlocksWriter(store, options.compression);
     this.#copies = new IndexedBlocksWriter(store, options.compression);
-    this.#format = options.format ?? TABLE_FORMAT;
-    this.#prefixIndex = this.#format === TABLE_FORMAT ? new PrefixIndexWriter(store) : undefined;
+    this.#prefixIndex = new PrefixIndexWriter(store);
     this.#filter = new FilterWriter(options.expectedEntries);
     this.#sampler = new TableSampler(this.#expiry);
   }
@@ -123,7 +114,7 @@ export class TableWriter {
     this.#blockMarks |= marks;
     if (marks !== 0) this.#markedBytes += this.#blocks.blockBytes - lengthBefore;
     this.#filter.add(hashOfTableKey(entry.key));
-    this.#prefixIndex?.add(entry.key);
+    this.#prefixIndex.add(entry.key);
     this.#recordEntry(entry);
     if (pointer !== undefined) this.#uses.add(pointer);
     this.#sampler.add(entry, pointer);
@@ -138,7 +129,7 @@ export class TableWriter {
     if (this.#blocks.blockBytes > 0) this.#endBlock();
     this.#blocks.end();
     this.#copies.end();
-    const prefixIndexBytes = this.#prefixIndex?.finish() ?? 0;
+    const prefixIndexBytes = this.#prefixIndex.finish();
     const blocksBytes = this.#offset;
     const filters = await this.#writeFilter();
     const filterBytes = this.#offset - blocksBytes;
@@ -152,7 +143,7 @@ export class TableWriter {
     const properties = encodeProperties({ ...description, ...parts, rawBytes, sample });
     const propertiesBytes = this.#writePiece(properties, false).length;
     const layout: Layout = { blocksBytes, filterBytes, indexBytes, propertiesBytes };
-    this.#out.raw(encodeFooter(layout, this.#number, this.#format));
+    this.#out.raw(encodeFooter(layout, this.#number));
     await this.#write();
     this.#acceptsEntries = false;
     returnJobBuffer(this.#buffer);
@@ -164,7 +155,7 @@ export class TableWriter {
   get estimatedBytes(): number {
     const unwritten = this.#blocks.unwrittenBytes + this.#copies.unwrittenBytes;
     const filterBytes = Math.ceil(this.#entries * FILTER_BYTES_PER_ENTRY);
-    return this.#offset + unwritten + filterBytes + (this.#prefixIndex?.unwrittenBytes ?? 0);
+    return this.#offset + unwritten + filterBytes + this.#prefixIndex.unwrittenBytes;
   }
 
   get #offset(): number {

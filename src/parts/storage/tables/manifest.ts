@@ -37,12 +37,7 @@ import type { Disk } from '../../../base/host/host.ts';
 import { type Drop, readSlotRange, writeSlotRange } from '../drop-map.ts';
 import { decodeFramed, encodeFramedParts, readWhole, replaceWhole } from '../files/whole-file.ts';
 import { type SealedSummary, Summary } from '../slot-summary.ts';
-import {
-  FORMAT_WITHOUT_PREFIX_INDEX,
-  readFacts,
-  TABLE_FORMAT,
-  writeFacts,
-} from '../sstable/sstable-format.ts';
+import { readFacts, writeFacts } from '../sstable/sstable-format.ts';
 import { hasEarlierFormat, type TableInfo } from '../table-entry.ts';
 import { FOOTER_BYTES } from '../values/value-file.ts';
 import { decodeUses, encodeUses, sumBytesByFile } from '../values/value-pointer.ts';
@@ -79,8 +74,6 @@ export interface Manifest {
   readonly drops: readonly Drop[];
   /** Summary of all writes up to `flushedSequence`. */
   readonly summary: SealedSummary;
-  /** Whether release 0.6.0 can read the file, because the node has written no newer table. */
-  readonly isOfEarlierFormat?: boolean;
 }
 
 export interface ManifestTable {
@@ -116,8 +109,7 @@ export function encodeManifest(manifest: Manifest): Buffer {
 }
 
 function partsOf(manifest: Manifest): Generator<Buffer, void> {
-  const format = manifest.isOfEarlierFormat ? FORMAT_WITHOUT_PREFIX_INDEX : TABLE_FORMAT;
-  return encodeFramedParts({ ...FRAME, format }, (writer) => encodeBody(writer, manifest));
+  return encodeFramedParts(FRAME, (writer) => encodeBody(writer, manifest));
 }
 
 function* encodeBody(writer: ByteWriter, manifest: Manifest): Generator<void, void> {
@@ -199,8 +191,7 @@ function decodeBody(reader: ByteReader, format: number): Manifest {
   }
   const summary = Summary.readFrom(reader).sealed();
   const files = { nextTable, tables, valueFileSizes, droppedValueBytes };
-  const manifest = { flushedSequence, firstSegment, ...files, drops, summary };
-  return format < TABLE_FORMAT ? { ...manifest, isOfEarlierFormat: true } : manifest;
+  return { flushedSequence, firstSegment, ...files, drops, summary };
 }
 
 function decodeTable(reader: ByteReader): ManifestTable {

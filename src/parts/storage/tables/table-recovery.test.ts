@@ -6,7 +6,6 @@ import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { segmentName } from '../log/log-format.ts';
 import type { EngineOptions } from '../open-engine.ts';
 import { FOOTER_BYTES } from '../sstable/sstable-format.ts';
-import { tableName } from '../table-entry.ts';
 import { FOOTER_BYTES as VALUES_FOOTER_BYTES } from '../values/value-file.ts';
 import { decodeManifest, encodeManifest, MANIFEST_NAME } from './manifest.ts';
 
@@ -327,31 +326,4 @@ test('a flipped bit anywhere in a manifest is detected', async () => {
     }
     equal(code, 'CORRUPTION', `bit ${bit}`);
   }
-});
-
-test('files keep the format of 0.6.0 while it is needed, and never return to it', async () => {
-  const server = new TestServer();
-  let isNeeded = true;
-  const options = { ...TINY, needsEarlierFormat: () => isNeeded };
-  const writeAndListFormats = async () => {
-    const engine = await server.restart(options);
-    for (let round = 0; round < 20; round++) {
-      for (const key of KEYS) await server.settle(engine.write([put(key, textOf(key))]).durable);
-      await server.world.runFor(100);
-    }
-    ok(engine.stats().compactions > 0);
-    await server.settle(engine.close());
-    const manifest = server.bytesOf(MANIFEST_NAME);
-    const tables = new Set<number>();
-    for (const { info } of decodeManifest(manifest).tables) {
-      const footer = server.bytesOf(tableName(info.number)).subarray(-FOOTER_BYTES);
-      tables.add(footer.readUInt32BE(24));
-    }
-    return { manifest: manifest.readUInt32BE(4), newestTable: Math.max(...tables) };
-  };
-  deepEqual(await writeAndListFormats(), { manifest: 6, newestTable: 6 });
-  isNeeded = false;
-  deepEqual(await writeAndListFormats(), { manifest: 7, newestTable: 7 });
-  isNeeded = true;
-  deepEqual(await writeAndListFormats(), { manifest: 7, newestTable: 7 });
 });

@@ -53,7 +53,7 @@ export async function recoverTables(
   const found = await readManifest(host.disk);
   const numbers = names.map(fileNumberOf).filter((number) => number !== undefined);
   if (found === undefined && numbers.length > 0) throw lostManifest(names);
-  const manifest = found ?? { ...EMPTY_MANIFEST, isOfEarlierFormat: true };
+  const manifest = found ?? EMPTY_MANIFEST;
   const nextTable = numbers.reduce(
     (next, number) => Math.max(next, number + 1),
     manifest.nextTable,

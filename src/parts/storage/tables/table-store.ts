@@ -19,11 +19,6 @@ import { OPEN_FILES_MAX, OpenFiles, type OpenFilesMax } from '../files/open-file
 import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import { Summary } from '../slot-summary.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
-import {
-  FORMAT_WITHOUT_PREFIX_INDEX,
-  TABLE_FORMAT,
-  type WritableFormat,
-} from '../sstable/sstable-format.ts';
 import { damageOf, FilterCounts, Table, type TableResources } from '../sstable/table-reader.ts';
 import { corruption, ignoreCorruption, openOrCorruption } from '../storage-errors.ts';
 import {
@@ -77,11 +72,6 @@ interface OpenedTable {
 export interface TableStoreOptions {
   /** Maximum number of tables and value files that are open for reads. Defaults to 512. */
   readonly openFilesMax?: OpenFilesMax;
-  /**
-   * Returns whether release 0.6.0 must be able to read what is written. A directory that has the
-   * newest format keeps that format.
-   */
-  readonly needsEarlierFormat?: () => boolean;
 }
 
 type StoreHost = Pick<Host, 'disk' | 'log'>;
@@ -90,7 +80,6 @@ export class TableStore {
   readonly #host: StoreHost;
   readonly #resources: TableResources;
   readonly #shared: SharedBySets;
-  readonly #needsEarlierFormat: TableStoreOptions['needsEarlierFormat'];
   /** Called when a read finds corruption in a file. `why` is given if it cannot be opened. */
   onDamage: ((file: string, why?: string) => void) | undefined;
   readonly drops: LiveDrops;
@@ -118,10 +107,9 @@ export class TableStore {
     cache: BlockCache,
     manifest: Manifest,
     nextTable: number,
-    { needsEarlierFormat, openFilesMax = OPEN_FILES_MAX }: TableStoreOptions = {},
+    { openFilesMax = OPEN_FILES_MAX }: TableStoreOptions = {},
   ) {
     this.#host = host;
-    this.#needsEarlierFormat = needsEarlierFormat;
     const files = new OpenFiles(host.disk, openFilesMax);
     const onDamage = ({ number }: Table, damage: Error) => this.#reportDamage(number, damage);
     this.#resources = { files, cache, counts: this.filterCounts, onDamage };
@@ -257,16 +245,6 @@ export class TableStore {
       await writeManifest(disk, this.#manifest);
       this.findings.noteRewritten(MANIFEST_NAME);
     });
-  }
-
-  get hasNewestFormat(): boolean {
-    return this.#manifest.isOfEarlierFormat !== true;
-  }
-
-  /** The format of new tables, and of the manifest that lists them. */
-  get writtenFormat(): WritableFormat {
-    const isEarlier = !this.hasNewestFormat && this.#needsEarlierFormat?.();
-    return isEarlier ? FORMAT_WITHOUT_PREFIX_INDEX : TABLE_FORMAT;
   }
 
   /** Whether any table or value file is known to be corrupt. */
@@ -420,9 +398,8 @@ export class TableStore {
     );
     const droppedValueBytes = sumBytesByFile(droppedValues, new Map(known));
     const nextTable = this.#nextTable;
-    const isOfEarlierFormat = this.writtenFormat !== TABLE_FORMAT;
     const files = { nextTable, tables, valueFileSizes, droppedValueBytes };
-    return { ...reached, ...files, drops, isOfEarlierFormat };
+    return { ...reached, ...files, drops };
   }
 
   /** Opens the new tables. Rejects with CORRUPTION if a table differs from what was written. */

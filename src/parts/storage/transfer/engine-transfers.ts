@@ -155,7 +155,6 @@ export class EngineTransfers implements TableTransfers {
       number: order.number,
       sequence: order.sequence,
       bytesMax: Math.min(order.bytesMax, this.#tableBytesMax),
-      format: tables.writtenFormat,
       inputs,
       bounds: boundsOfTransfer(range),
       drops: drops.drops(),

@@ -79,9 +79,8 @@ export class ReceivedTable implements IncomingTable {
   }
 
   build(expectedEntries: number, rules: unknown): Promise<unknown> {
-    const { largeValueBytes, tables } = this.#dependencies;
-    const format = tables.writtenFormat;
-    const order: BuildJob = { ...this.order, format, expectedEntries, largeValueBytes, rules };
+    const { largeValueBytes } = this.#dependencies;
+    const order: BuildJob = { ...this.order, expectedEntries, largeValueBytes, rules };
     return this.#run(() => this.#openAfter({ name: 'build', kind: 'backup', order }));
   }
 

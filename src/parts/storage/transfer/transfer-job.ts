@@ -17,7 +17,6 @@ import { SingleTable } from '../merge/single-table.ts';
 import { TableSources } from '../merge/table-source.ts';
 import type { KeyBounds } from '../scan-merge.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
-import type { WritableFormat } from '../sstable/sstable-format.ts';
 import { openTable } from '../sstable/table-reader.ts';
 import { corruption, engineClosed } from '../storage-errors.ts';
 import {
@@ -37,7 +36,6 @@ import { valuesName } from '../values/value-file.ts';
 import { prefixOfValue } from '../values/value-pointer.ts';
 
 export interface BuildJob extends TableOrder {
-  readonly format: WritableFormat;
   readonly expectedEntries: number;
   readonly largeValueBytes: number;
   /** Plain data for the module that runs the job. */
@@ -196,7 +194,6 @@ function openFiles(
     numbers: { table: number, values: number + 1 },
     isSynced: false,
     compression: true,
-    format: job.format,
     expectedEntries,
     largeValueBytes,
     stripper,
