@@ -50,7 +50,6 @@ export interface ClusterView {
   /**
    * Whether the keyspace is linearizable on another node but not on this node. This node then
    * serves none of its requests, because it would break the guarantee that the other nodes give.
-   * The same holds for an active-active keyspace until the cluster has recorded its release.
    */
   isOverruled(number: KeyspaceNumber): boolean;
   /** Throws NOT_ENOUGH_REPLICAS if the keyspace is overruled. */

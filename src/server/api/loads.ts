@@ -32,10 +32,7 @@ export const RestoreSources = Type.Record(text(), Type.String({ minLength: 1, ma
   description: 'For each keyspace, a text that identifies the keys that are restored into it.',
 });
 
-export const UnfinishedRestoresResponse = Type.Object(
-  { sources: optional(RestoreSources) },
-  { description: 'The sources are absent until all members run a release that records them.' },
-);
+export const UnfinishedRestoresResponse = Type.Object({ sources: RestoreSources });
 export type UnfinishedRestoresResponse = Json<typeof UnfinishedRestoresResponse>;
 
 export const RestoreSurveyResponse = Type.Object({

@@ -26,7 +26,7 @@ export const TopologyResponse = Type.Object({
   clusterId: text(),
   clusterUuid: ClusterUuidResponse,
   epoch: integer('Version number of the topology.'),
-  release: integer('The lowest release that all members have run: 6 stands for 0.6.0.'),
+  release: integer('The lowest release that all members have run: 8 stands for 0.8.0.'),
   members: Type.Array(
     Type.Object({
       ...Member,

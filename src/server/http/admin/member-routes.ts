@@ -88,7 +88,7 @@ export const MEMBER_ROUTES = [
     // These are query parameters because earlier releases reject unknown body fields.
     query: Type.Object({
       clusterUuid: optional(text('As recorded in the data directory.')),
-      release: optional(integer('The release of the node: 6 stands for 0.6.0.')),
+      release: optional(integer('The release of the node: 8 stands for 0.8.0.')),
       inNewPod: optional(boolean('Add the node even if it has left with this data directory.')),
       probe: optional(boolean('Add the node only if it responds at its peer address.')),
       ...JoinDiskQuery,

@@ -26,8 +26,8 @@ import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
-import { fetchStatus } from '../cluster-status.ts';
 import {
+  fetchJson,
   type HttpFlags,
   keyspacePath,
   type Method,
@@ -114,9 +114,9 @@ export class ClusterCopies {
     this.#connections = new ReusedConnections(timeoutMs);
   }
 
-  /** Discovers the cluster's members. Rejects like fetchStatus(). */
+  /** Discovers the cluster's members. Rejects like fetchJson(). */
   static async open(flags: HttpFlags): Promise<ClusterCopies> {
-    const status = await fetchStatus(flags);
+    const status = await fetchJson<StatusPage>(flags, '/v1/status');
     return ClusterCopies.#fromStatus(
       status,
       await resolveHttpUrl(flags),
@@ -186,10 +186,10 @@ export class ClusterCopies {
     return this.#json('POST', `${DEFINITIONS}${queryOf({ existing, endsRestore })}`, all);
   }
 
-  /** Returns the sources by their keyspaces, or undefined if the cluster keeps no records yet. */
-  async unfinishedRestores(): Promise<Map<string, string> | undefined> {
+  /** Returns the sources by their keyspaces. */
+  async unfinishedRestores(): Promise<Map<string, string>> {
     const { sources } = await this.#json<UnfinishedRestoresResponse>('GET', RESTORES);
-    return sources && new Map(Object.entries(sources));
+    return new Map(Object.entries(sources));
   }
 
   /** Rejects like UnfinishedRestores.survey(). */

@@ -34,7 +34,6 @@ export async function planRecords(
   const interrupted: string[] = [];
   const toBegin = new Map<string, string>();
   const toEnd: string[] = [];
-  if (unfinished === undefined) return { interrupted, toBegin, toEnd };
   for (const saved of keyspaces) {
     const { name } = saved;
     const source = identifySource(request, saved);

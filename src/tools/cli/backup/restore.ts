@@ -178,7 +178,7 @@ async function abandonRestore(name: string, location: string | undefined, flags:
     throw badOption('--abandon takes neither a location nor --dry-run', fix);
   }
   const cluster = await ClusterCopies.open(flags);
-  const unfinished = [...((await cluster.unfinishedRestores())?.keys() ?? [])];
+  const unfinished = [...(await cluster.unfinishedRestores()).keys()];
   if (!unfinished.includes(name)) {
     const fix = `The keyspaces with unfinished restores are: ${unfinished.join(', ') || 'none'}.`;
     throw badOption(`no restore into keyspace "${name}" is unfinished`, fix);

@@ -3,8 +3,7 @@
 import type { Command } from 'commander';
 import { formatCondition } from '../../../cluster/node/conditions/condition.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
-import { fetchStatus } from '../../admin/cluster-status.ts';
-import type { HttpFlags } from '../../admin/http-request.ts';
+import { fetchJson, type HttpFlags } from '../../admin/http-request.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
@@ -30,7 +29,7 @@ export function defineList(parent: Command): void {
   addHttpOptions(command)
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
-      const page = await fetchStatus(flags);
+      const page = await fetchJson<StatusPage>(flags, '/v1/status');
       printOutput(flags, listDataCenterRows(page), (rows) => {
         return adaptCommands([...dataCenterLines(rows), ...listConditions(page)].join('\n'));
       });

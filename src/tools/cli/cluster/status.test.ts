@@ -116,7 +116,7 @@ test('the sync line shows when the replicas were last in sync', () => {
   equal(lineOf(7, 0), `${copies} 7 slots differed, some since they were first compared`);
 });
 
-test('the data centers of a node of release 0.6.0 are listed with their nodes alone', () => {
+test('a status without details lists the data centers with their nodes alone', () => {
   const west = { ...N1, dataCenter: 'west', isAlive: false };
   const members = [N1, { ...N1, name: 'n1~2' }, { ...west, name: 'n2' }, { ...west, name: 'n3' }];
   const [table = ''] = dataCenterLines(listDataCenterRows({ members, dataCenters: undefined }));

@@ -8,7 +8,6 @@ import { formatByteSize } from '../../../base/size-text.ts';
 import { formatCondition } from '../../../cluster/node/conditions/condition.ts';
 import type { NodesResponse } from '../../../server/api/reports.ts';
 import type { StatusPage } from '../../../server/http/admin/status-routes.ts';
-import { fetchStatus } from '../../admin/cluster-status.ts';
 import { fetchJson, type HttpFlags } from '../../admin/http-request.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
@@ -68,7 +67,10 @@ export function defineStatus(command: Command): void {
   addHttpOptions(command)
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
-      const [status, nodes] = await Promise.all([fetchStatus(flags), fetchNodes(flags)]);
+      const [status, nodes] = await Promise.all([
+        fetchJson<StatusPage>(flags, '/v1/status'),
+        fetchNodes(flags),
+      ]);
       const page = withFigures(status, nodes);
       printOutput(flags, page, () => adaptCommands(formatStatus(page)));
       if (!areAllServed(page)) process.exitCode = EXIT.unhealthy;

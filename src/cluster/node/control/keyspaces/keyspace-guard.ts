@@ -2,7 +2,7 @@
 //
 //   copies, R, W                               safe through a migration; fewer copies are confirmed
 //   consistency, conflict rule to `latest`     only while the keyspace has no keys
-//   to or from active-active                   likewise, and after the upgrade of all members
+//   to or from active-active                   likewise
 //   everything else                            safe at once, because it applies to later requests
 
 import { KvorumError } from '../../../../base/errors.ts';
