@@ -10,7 +10,6 @@ export class Application {
   readonly completed = new Map(Object.keys(PATTERNS).map((name) => [name, 0]));
   /** No round begins while this is set. */
   isSuspended = false;
-  isUpgraded = false;
   readonly #context: Omit<Round, 'id'>;
   #begunCount = 0;
   #runningCount = 0;
@@ -30,9 +29,7 @@ export class Application {
   #schedule(name: string, pattern: Pattern): void {
     const { clients, random, world } = this.#context;
     world.after(random.exponential(pattern.everyMs), `a round of ${name} is due`, () => {
-      const isOffered = this.isUpgraded || pattern.needsUpgrade === undefined;
-      if (isOffered && !this.isSuspended && clients.nodes.length > 0)
-        void this.#play(name, pattern);
+      if (!this.isSuspended && clients.nodes.length > 0) void this.#play(name, pattern);
       this.#schedule(name, pattern);
     });
   }

@@ -177,7 +177,6 @@ class RoutineRun {
     this.#application.start();
     const { events } = this.#plan;
     if (events[0] === UPGRADE) await this.#playEvent(UPGRADE);
-    this.#application.isUpgraded = true;
     this.#subscribers.followKeyspaceEvents();
     for (const name of events.filter((each) => each !== UPGRADE)) await this.#playEvent(name);
     await this.#world.sleep(QUIET_MS);

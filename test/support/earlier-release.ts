@@ -17,8 +17,8 @@ const COMMAND_MS_MAX = 5 * 60_000;
  */
 const NPM = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
 
-/** Release 0.6.0, whose clusters are upgraded node by node. */
-export const PREVIOUS_RELEASE = 'd26b14e3';
+/** Release 0.7.0, whose clusters are upgraded node by node. */
+export const PREVIOUS_RELEASE = 'f78c1f6b';
 
 const run = promisify(execFile);
 

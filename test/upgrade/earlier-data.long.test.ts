@@ -317,6 +317,37 @@ test('the data of d85715b5, with tables of format 6 and exclusive writes', async
   await expectReads(second, backedUp);
 });
 
+const DOCUMENT_READS: Reads = [
+  ...range(200).map((i) => [`GET k:${i}`, [`value-${i}`]] as const),
+  ['HGETALL order', ['state', 'paid']],
+  ['EXISTS removed', [0]],
+  ['JSON.GET doc:1', ['{"tag":"new"}']],
+  ['FT.SEARCH docs @tag:{new} NOCONTENT', [1, 'doc:1']],
+];
+const LATER_RELEASES: Record<string, { readonly has: string; readonly reads: Reads }> = {
+  d26b14e3: { has: 'manifests of format 6, documents and an index', reads: DOCUMENT_READS },
+  f78c1f6b: {
+    has: 'tables of format 7, an alias and an active-active keyspace',
+    reads: [
+      ...DOCUMENT_READS,
+      ['FT.SEARCH shop @tag:{new} NOCONTENT', [1, 'doc:1']],
+      ['SELECT carts', ['OK']],
+      ['HGETALL cart', ['tea', 5]],
+      ['SELECT default', ['OK']],
+    ],
+  },
+};
+
+for (const [commit, { has, reads }] of Object.entries(LATER_RELEASES)) {
+  test(`the data of ${commit}, with ${has}`, async (t) => {
+    const release = await openRelease(t, commit);
+    const [first, second] = release.connections as [RespConnection, RespConnection];
+    await expectReads(first, [...reads, ['GET logged', ['yes']]]);
+    await restoreIntoEmptied(release);
+    await expectReads(second, reads);
+  });
+}
+
 async function expectOnlyRedisPorts({ connections }: OpenRelease): Promise<void> {
   const ports = connections.map(({ address }) => splitAddress(address).port);
   for (const port of ports.flatMap((each) => [each + SENTINEL_OFFSET, each + REPLICA_OFFSET])) {

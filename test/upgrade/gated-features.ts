@@ -1,5 +1,5 @@
-// Checks the features whose data or messages the previous release cannot read. They stay off with a
-// reason while any member runs that release, and work once all members have been upgraded.
+// Checks the later features in a cluster with nodes of two releases, and that the previous release
+// reads a backup of this release.
 
 import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
@@ -23,12 +23,12 @@ name = "${IMPORTED.name}"
 `;
 
 const MERGED_DATABASE = '13';
+const SELECT_MERGED = ['SELECT', MERGED_DATABASE];
 const CREATE_MERGED = `keyspace create merged --number ${MERGED_DATABASE} --preset active-active`;
 const DOCUMENT = '{"tag":"new","n":9007199254740993}';
 const SET_DOCUMENT = ['JSON.SET', 'gated:1', '$', DOCUMENT];
 const CREATE_INDEX = 'FT.CREATE gated ON JSON PREFIX 1 gated: SCHEMA $.tag AS tag TAG'.split(' ');
 const IN_SCRIPT = ['EVAL', 'return redis.call(unpack(ARGV))', '1', 'gated:1'];
-const NO_LEASES = 'no read leases until all members are upgraded';
 /** So many consecutive reads make a node ask for a lease. */
 const READS = 100;
 
@@ -44,30 +44,25 @@ export async function checkSharedFeatures(cluster: RunningCluster): Promise<void
   }
   equal(await run(old, ['FT.DROPINDEX', 'gated', 'DD']), 'OK');
   doesNotMatch(await importKey(cluster), /key by key/);
-}
-
-/** Needs the cluster after checkSharedFeatures(). */
-export async function checkFeaturesAreRefused(cluster: RunningCluster): Promise<void> {
-  match((await createMergedKeyspace(cluster)).stderr, /needs release 0\.7\.0.*NOT_UPGRADED/s);
-  const upgraded = cluster.nodes[0] as RunningNode;
-  await until('the node says why it has no lease', async () => {
-    const isReported = upgraded.log.includes(NO_LEASES);
-    equal(await countLocalReads(upgraded), 0);
-    return isReported;
-  });
-}
-
-export async function checkFeaturesWork(cluster: RunningCluster): Promise<void> {
-  const [writer, , reader] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
   const { code, stderr } = await createMergedKeyspace(cluster);
   equal(code, 0, stderr);
-  const select = ['SELECT', MERGED_DATABASE];
-  equal(await run(writer, select, ['HINCRBY', 'cart', 'tea', '2']), 2);
-  equal(await run(reader, select, ['HGET', 'cart', 'tea']), '2');
-  await until('reads are local', async () => (await countLocalReads(writer)) > 0);
+  equal(await run(upgraded, SELECT_MERGED, ['HINCRBY', 'cart', 'tea', '2']), 2);
+  equal(await run(old, SELECT_MERGED, ['HINCRBY', 'cart', 'tea', '3']), 5);
+  equal(await run(upgraded, SELECT_MERGED, ['HGET', 'cart', 'tea']), '5');
+  const readsBefore = await countLocalReads(upgraded);
+  await until('reads are local', async () => (await countLocalReads(upgraded)) > readsBefore);
 }
 
-/** Needs the cluster after checkFeaturesWork(), and the program of the previous release. */
+/** Needs a cluster in which only the last node is not upgraded. */
+export async function checkUpgradeIsOpen({ nodes }: RunningCluster): Promise<void> {
+  const { url } = nodes[0] as RunningNode;
+  const { stdout } = await runKvorum(['status', '--url', url]);
+  match(stdout, /the upgrade to 0\.8\.0 is under way, and these features wait.*upgrade n3/s);
+  const { stderr } = await runKvorum(['upgrade', 'finish', '--url', url]);
+  match(stderr, /not upgraded: n3.*NOT_UPGRADED/s);
+}
+
+/** Needs the cluster after checkSharedFeatures(), and the program of the previous release. */
 export async function checkRestoreIntoPreviousRelease(
   cluster: RunningCluster,
   { owner, program }: { readonly owner: TestContext; readonly program: string },
@@ -77,14 +72,9 @@ export async function checkRestoreIntoPreviousRelease(
   equal(await run(source, SET_DOCUMENT, CREATE_INDEX, ['SET', 'plain', 'value']), 'OK');
   equal((await runKvorum(['backup', location, '--url', source.url])).code, 0);
   const old = (await startCluster({ nodes: 1, owner, program })).nodes[0] as RunningNode;
-  const args = ['restore', location, '--url', old.url];
-  match((await runKvorum(args, { program })).stderr, /NEWER_FORMAT/);
-  match((await runKvorum(args)).stderr, /needs release 0\.7\.0 for keys.*NOT_UPGRADED/s);
-  equal(await run(old, ['DBSIZE']), 0);
-  for (const pattern of ['plain', 'gated:1']) {
-    const { code, stderr } = await runKvorum([...args, '--match', pattern]);
-    equal(code, 0, stderr);
-  }
+  const { code, stderr } = await runKvorum(['restore', location, '--url', old.url], { program });
+  equal(code, 0, stderr);
+  equal(await run(old, SELECT_MERGED, ['HGET', 'cart', 'tea']), '5');
   equal(await run(old, ['GET', 'plain']), 'value');
   equal(await run(old, ['JSON.GET', 'gated:1']), DOCUMENT);
   deepEqual(await run(old, ['FT._LIST']), ['gated']);

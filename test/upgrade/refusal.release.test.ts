@@ -7,13 +7,16 @@ import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixt
 import { installRelease, PREVIOUS_RELEASE } from '../support/earlier-release.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
+import { SteadyClient } from './steady-client.ts';
+import { waitUntilSafeToStop } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
-const ADVICE = 'the release of the newest node, or upgrade the older nodes to 0.6.0 first';
+const ADVICE = 'the release of the newest node, or upgrade the older nodes to 0.7.0 first';
+const ROUNDS_PER_NODE = 5;
 const CASES = [
   { name: '0.3.0', commit: 'af0b58be', upgradesTo: 'this release' },
-  { name: '0.5.0', commit: 'd85715b5', upgradesTo: 'this release' },
-  { name: '0.5.0', commit: 'd85715b5', upgradesTo: '0.6.0' },
+  { name: '0.6.0', commit: 'd26b14e3', upgradesTo: 'this release' },
+  { name: '0.6.0', commit: 'd26b14e3', upgradesTo: '0.7.0' },
 ] as const;
 
 for (const { name, commit, upgradesTo } of CASES) {
@@ -23,7 +26,7 @@ for (const { name, commit, upgradesTo } of CASES) {
     const [first, second] = cluster.nodes as [RunningNode, RunningNode];
     equal(await send(first, 'SET', 'key', 'value'), 'OK');
     first.program = PROGRAM;
-    second.program = upgradesTo === '0.6.0' ? await installRelease(PREVIOUS_RELEASE, t) : PROGRAM;
+    second.program = upgradesTo === '0.7.0' ? await installRelease(PREVIOUS_RELEASE, t) : PROGRAM;
     const upgradeSecond = async () => {
       await until('the log names the way', () => first.log.includes(ADVICE));
       await cluster.kill(1, 'SIGTERM');
@@ -37,6 +40,37 @@ for (const { name, commit, upgradesTo } of CASES) {
     }
   });
 }
+
+test('nodes of 0.7.0 that hold their own upgrade open are admitted', PREREQUISITES, async (t) => {
+  const cluster = await startCluster({
+    nodes: 4,
+    dataCenters: ['east', 'east', 'west', 'west'],
+    configuration: '[[keyspaces]]\nnumber = 0\nname = "default"\nn = { east = 2, west = 2 }\n',
+    program: await installRelease(PREVIOUS_RELEASE, t),
+    env: { KVORUM_HOLD_UPGRADE: 'true' },
+    owner: t,
+  });
+  const client = new SteadyClient();
+  // The controller comes last, because it would record release 0.7.0 at once.
+  for (const [index, node] of [...cluster.nodes.entries()].reverse()) {
+    await waitUntilSafeToStop(cluster, index);
+    await node.kill('SIGTERM');
+    node.program = PROGRAM;
+    node.env = {};
+    await node.start();
+    for (const each of cluster.nodes) {
+      await each.sees(cluster.nodes.length);
+      const rounds = client.rounds + ROUNDS_PER_NODE;
+      await client.serveDuring(each, async () => {
+        await until('the node serves', () => client.rounds >= rounds);
+      });
+    }
+  }
+  for (const node of cluster.nodes) {
+    await until('the upgrade is finished', () => /release recorded.*0\.8\.0/.test(node.log));
+    await client.checkValues(node);
+  }
+});
 
 async function send(node: RunningNode, ...words: readonly string[]) {
   const connection = await node.connect();

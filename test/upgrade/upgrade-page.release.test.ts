@@ -82,12 +82,12 @@ test('the upgrade page, on a cluster of the previous release', TOOLS, async (t) 
       await untilPrinted(admin, `${LOGIN}kvorum status`, /is held open by n1, n2, n3/);
       await admin.run(`cp kvorum-*.tgz ${NEW_PACKAGE}\n${LOOP}${PREPARE}${GO_BACK}`);
     });
-    await expectRelease(6);
+    await expectRelease(7);
   });
   await t.test('the upgrade fails no request', async (t) => {
     const script = useNewPackage + LOOP + PREPARE + HOLD + UPGRADE_ADMIN + FINISH;
     await serveDuring(t, admin, () => admin.run(script));
-    await expectRelease(7);
+    await expectRelease(8);
     await untilPrinted(admin, 'curl -s 127.0.0.1:9090/api/v1/rules', /kvorum_condition/);
   });
   await t.test('a lost authority is replaced', (t) => replaceAuthority(t, site));

@@ -7,6 +7,7 @@ import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { OLDEST_RELEASE, OWN_RELEASE } from '../../src/base/release.ts';
 import {
   type RunningCluster,
   type RunningNode,
@@ -20,10 +21,9 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 import {
-  checkFeaturesAreRefused,
-  checkFeaturesWork,
   checkRestoreIntoPreviousRelease,
   checkSharedFeatures,
+  checkUpgradeIsOpen,
   GATED_KEYSPACES,
 } from './gated-features.ts';
 import { LargeString } from './large-strings.ts';
@@ -37,7 +37,6 @@ import {
 import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
-const UNSUPPORTED_RELEASES = { '0.5.0': 'd85715b5', ...(isThorough && { '0.2.0': '2855d45d' }) };
 const ALL = [0, 1, 2];
 const POLICY = 'volatile-ttl';
 
@@ -108,11 +107,14 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await ledByNew.edit();
     strings.push(ledByNew);
   });
-  await t.test('documents, indexes and loads work through both releases', () => {
-    return checkSharedFeatures(cluster);
-  });
-  await t.test('active-active keyspaces and leases wait for the last node, and say so', () => {
-    return checkFeaturesAreRefused(cluster);
+  await t.test(
+    'indexes, loads, active-active keyspaces and leases work through both releases',
+    () => {
+      return checkSharedFeatures(cluster);
+    },
+  );
+  await t.test('the status says that features wait for the last node', () => {
+    return checkUpgradeIsOpen(cluster);
   });
   if (isThorough) {
     await t.test('a new node loses its disk, and is rebuilt from both releases', () => {
@@ -120,17 +122,18 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     });
   }
   await t.test('the last node is upgraded, and fast-path requests are batched', async () => {
-    for (const node of [0, 1]) equal(await readRelease(cluster, node), 6);
+    for (const node of [0, 1]) equal(await readRelease(cluster, node), OLDEST_RELEASE);
     await upgrade(2);
     for (const node of ALL) {
-      await until('the release is recorded', async () => (await readRelease(cluster, node)) === 7);
+      await until('the release is recorded', async () => {
+        return (await readRelease(cluster, node)) === OWN_RELEASE;
+      });
     }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
   await t.test('the next backup is a snapshot', async () => {
     doesNotMatch(await copyCluster(cluster, 'backup', 1), /warning/);
   });
-  await t.test('active-active keyspaces and leases work', () => checkFeaturesWork(cluster));
   await t.test('the settings of the size limit have survived the upgrade', () => {
     return expectLimit(cluster, { bytes: '0', samples: '12' });
   });
@@ -151,19 +154,12 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
       await ledByNew.check();
     }
   });
-  for (const [name, commit] of Object.entries(UNSUPPORTED_RELEASES)) {
-    await t.test(`a restore refuses a cluster of ${name}`, async (t) => {
-      const program = await installRelease(commit, t);
-      const args = restoreArgs(await startCluster({ nodes: 1, owner: t, program, configuration }));
-      match((await runKvorum(args)).stderr, /a release before 0\.6\.0.*NOT_UPGRADED/s);
-    });
-  }
-  await t.test('a cluster of the previous release gets only the keys that it can read', (t) => {
+  await t.test('a cluster of the previous release takes a backup of this release', (t) => {
     return checkRestoreIntoPreviousRelease(cluster, { program, owner: t });
   });
   await t.test('a node of the previous release can neither join nor return', async () => {
     await rejects(cluster.join());
-    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.7.0/);
+    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.8.0/);
     const downgraded = cluster.nodes[2] as RunningNode;
     await cluster.kill(2, 'SIGTERM');
     downgraded.program = program;

@@ -1,6 +1,7 @@
 // A cluster of the previous release is upgraded with --hold-upgrade, flushes, compacts and loads
 // tables, and goes back. Then it is upgraded again, and an operator finishes the upgrade. Clients,
-// a job queue, subscribers and queries run throughout, in one data center and in two.
+// a job queue, subscribers, queries and active-active writes run throughout, in one data center and
+// in two.
 
 import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
@@ -30,7 +31,8 @@ import { waitUntilSafeToStop } from './upgrade-clients.ts';
 const PREREQUISITES = requires('the git history');
 const JOB_DATABASE = 2;
 const IMPORTED_DATABASE = 4;
-const QUERY_PAUSE_MS = 50;
+const MERGED_DATABASE = 13;
+const PAUSE_MS = 50;
 const CREATE_INDEX = 'ON HASH PREFIX 1 item: SCHEMA number NUMERIC name TEXT'.split(' ');
 const HELD = { KVORUM_HOLD_UPGRADE: 'true' };
 
@@ -67,8 +69,7 @@ for (const [name, layout] of Object.entries(LAYOUTS)) {
       await clients.restartAll(PROGRAM, HELD);
       const { code, stdout } = await kvorum('status');
       equal(code, 0);
-      match(stdout, /0\.7\.0 is held open by n1, n2, n3.*active-active.*kvorum upgrade finish/);
-      match((await createMergedKeyspace(first)).stderr, /NOT_UPGRADED/);
+      match(stdout, /0\.8\.0 is held open by n1, n2, n3.*features wait.*kvorum upgrade finish/);
     });
     await t.test('the new release flushes, compacts, loads and backs up', async (t) => {
       const load = new BulkLoad(keys, [first.port]);
@@ -101,9 +102,7 @@ for (const [name, layout] of Object.entries(LAYOUTS)) {
     await t.test('one command finishes the next upgrade', async () => {
       await clients.restartAll(PROGRAM, HELD);
       await clients.serveDuring(0, async () => {
-        match((await kvorum('upgrade', 'finish')).stdout, /The cluster has release 0\.7\.0/);
-        const { code, stderr } = await createMergedKeyspace(first);
-        equal(code, 0, stderr);
+        match((await kvorum('upgrade', 'finish')).stdout, /The cluster has release 0\.8\.0/);
       });
       doesNotMatch((await kvorum('status')).stdout, /held open/);
       await clients.checkValues();
@@ -112,7 +111,7 @@ for (const [name, layout] of Object.entries(LAYOUTS)) {
 }
 
 function createMergedKeyspace({ url }: RunningNode) {
-  const command = 'keyspace create merged --number 13 --preset active-active';
+  const command = `keyspace create merged --number ${MERGED_DATABASE} --preset active-active`;
   return runKvorum([...command.split(' '), '--url', url]);
 }
 
@@ -122,6 +121,7 @@ class RestartClients {
   readonly #steady = new SteadyClient();
   readonly #bullmq: LibraryRun;
   #items = 0;
+  #increments = 0;
 
   constructor(t: TestContext, cluster: RunningCluster) {
     this.#cluster = cluster;
@@ -132,6 +132,8 @@ class RestartClients {
     const connection = await this.#cluster.connect(0);
     equal(await connection.send('FT.CREATE', 'items', ...CREATE_INDEX), 'OK');
     await connection.close();
+    const { code, stderr } = await createMergedKeyspace(this.#cluster.nodes[0] as RunningNode);
+    equal(code, 0, stderr);
   }
 
   async restartAll(program: string, env: RunningNode['env']): Promise<void> {
@@ -153,7 +155,8 @@ class RestartClients {
     const writer = nodes[(index + 1) % nodes.length] as RunningNode;
     const reader = nodes[(index + 2) % nodes.length] as RunningNode;
     const withQueries = () => this.#queryDuring({ writer, reader }, action);
-    const withMessages = () => publishDuring([writer, reader], withQueries);
+    const withIncrements = () => this.#incrementDuring([writer, reader], withQueries);
+    const withMessages = () => publishDuring([writer, reader], withIncrements);
     const stopWorkers = this.#bullmq.startWorkers({ url: `${reader.url}/${JOB_DATABASE}` });
     await this.#bullmq.runJobsDuring({ url: `${writer.url}/${JOB_DATABASE}` }, () => {
       return this.#steady.serveDuring(writer, withMessages);
@@ -166,6 +169,30 @@ class RestartClients {
     const jobs = this.#bullmq.doneJobs().sort((a, b) => a - b);
     ok(jobs.length > 0);
     deepEqual(jobs, [...jobs.keys()]);
+    for (const node of this.#cluster.nodes) {
+      const redis = new Redis(node.port, '127.0.0.1', { db: MERGED_DATABASE });
+      await until(`${node.name} has each increment once`, async () => {
+        return Number(await redis.hget('cart', 'tea')) === this.#increments;
+      }).finally(() => redis.disconnect());
+    }
+  }
+
+  /** The nodes increment one field of an active-active keyspace at the same time. */
+  async #incrementDuring(nodes: readonly RunningNode[], action: () => Promise<void>) {
+    const writers = nodes.map(({ port }) => new Redis(port, '127.0.0.1', { db: MERGED_DATABASE }));
+    let isDone = false;
+    const keepIncrementing = async () => {
+      while (!isDone) {
+        await Promise.all(writers.map((writer) => writer.hincrby('cart', 'tea', 1)));
+        this.#increments += writers.length;
+        await sleep(PAUSE_MS);
+      }
+    };
+    try {
+      await Promise.all([action().finally(() => (isDone = true)), keepIncrementing()]);
+    } finally {
+      for (const writer of writers) writer.disconnect();
+    }
   }
 
   /** Each query must count every document that was written before it. */
@@ -178,7 +205,7 @@ class RestartClients {
         await writer.hset(`item:${++this.#items}`, 'number', this.#items, 'name', 'an item');
         const found = await reader.call('FT.SEARCH', 'items', '@number:[1 +inf]', 'LIMIT', 0, 0);
         deepEqual(found, [this.#items]);
-        await sleep(QUERY_PAUSE_MS);
+        await sleep(PAUSE_MS);
       }
     };
     try {

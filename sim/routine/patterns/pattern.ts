@@ -26,8 +26,6 @@ export interface Round {
 export interface Pattern {
   /** The mean time between the beginnings of two rounds. */
   readonly everyMs: number;
-  /** Whether its commands are refused until all nodes run this release. */
-  readonly needsUpgrade?: true;
   /** Plays one round, and checks its replies. It may reject with UnknownOutcome. */
   readonly play: (round: Round) => Promise<void>;
 }

@@ -17,7 +17,7 @@ export const PATTERNS: Readonly<Record<string, Pattern>> = {
   lock: { everyMs: 500, play: playLock },
   queue: { everyMs: 1_500, play: playQueue },
   flags: { everyMs: 1_000, play: playFeatureFlags },
-  document: { everyMs: 1_500, play: playDocument, needsUpgrade: true },
+  document: { everyMs: 1_500, play: playDocument },
   messages: { everyMs: 500, play: playMessages },
   search: { everyMs: 1_000, play: playSearch },
   'half-closed': { everyMs: 1_000, play: playHalfClosedPipeline },

@@ -24,7 +24,7 @@ export async function playSearch(round: Round): Promise<void> {
   expectEvents(round, { name: key, fromMs, texts: ['hset', 'hset', 'del'] });
 }
 
-/** Like a library, it accepts that the index exists. It ends the round during an upgrade. */
+/** Like a library, it accepts that the index exists. */
 async function createIndex({ clients, findings, random }: Round): Promise<void> {
   if ([await clients.send('FT._LIST')].flat().includes('rounds')) return;
   if (clients.nodes.length === 0) throw new UnknownOutcome();
@@ -33,7 +33,7 @@ async function createIndex({ clients, findings, random }: Round): Promise<void> 
   client.onClose = () => undefined;
   client.close();
   if (!(reply instanceof ReplyError) || reply.text === 'Index already exists') return;
-  if (!reply.text.endsWith('[NOT_UPGRADED]') && !clients.isWithdrawn(client.node)) {
+  if (!clients.isWithdrawn(client.node)) {
     findings.add('error reply', `FT.CREATE on ${client.node}: ${reply.text}`);
   }
   throw new UnknownOutcome();

@@ -14,11 +14,9 @@ export const SnapshotResponse = Type.Object({
     description:
       'Keyspaces whose last transactions may be missing, because too many nodes are down.',
   }),
-  unseenDataCenters: Type.Optional(
-    Type.Array(text(), {
-      description: 'Data centers that are away, and whose last plain writes may be missing.',
-    }),
-  ),
+  unseenDataCenters: Type.Array(text(), {
+    description: 'Data centers that are away, and whose last plain writes may be missing.',
+  }),
   isBaseRetained: Type.Optional(
     Type.Boolean({ description: 'Whether the snapshot has all deletes since `baseAtMs`.' }),
   ),

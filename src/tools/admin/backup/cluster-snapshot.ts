@@ -77,7 +77,7 @@ export class ClusterSnapshot {
     this.takenAtMs = taken.takenAtMs;
     this.keyspaces = taken.keyspaces as readonly object[] as readonly ClusterKeyspace[];
     this.warnings = describeMissingMajorities(taken.withoutMajority);
-    this.warnings.push(...(taken.unseenDataCenters ?? []).map(describeUnseenDataCenter));
+    this.warnings.push(...taken.unseenDataCenters.map(describeUnseenDataCenter));
     if (registration instanceof KvorumError) {
       this.warnings.push(`the next backup will fetch whole slots, because ${registration.message}`);
     }

@@ -41,10 +41,7 @@ export function findChangedSlots(digests: Buffer, knownDigestOf: (slot: Slot) =>
 
 export class SlotReader {
   readonly keyspace: ClusterKeyspace;
-  /**
-   * After a partial listing, the data centers whose last writes may be missing. It stays undefined
-   * if the node's release has no partial reads.
-   */
+  /** After a partial listing, the data centers whose last writes may be missing. */
   unseenDataCenters: readonly string[] | undefined;
   readonly #cluster: ClusterCopies;
   readonly #path: string;
