@@ -9,7 +9,6 @@ import {
   mayContain,
   partitionOf,
 } from '../src/parts/storage/sstable/filter.ts';
-import { readThreadCpuUsage } from '../test/support/host/pinned-node.ts';
 import * as candidates from './filter-candidates.ts';
 
 const KEYS = [100_000, 1_000_000, 5_000_000] as const;
@@ -95,6 +94,6 @@ function createHashes(start: number, count: number): Float64Array {
 }
 
 function cpuMs(): number {
-  const { user, system } = readThreadCpuUsage();
+  const { user, system } = process.threadCpuUsage();
   return (user + system) / 1000;
 }

@@ -5,9 +5,9 @@
 import { existsSync } from 'node:fs';
 import * as nodeModule from 'node:module';
 import { fileURLToPath } from 'node:url';
-import { applyAllocatorSettings, passAllocatorSettings } from './allocator.js';
-import { findUnfitRuntime, isAbleNode, NODE_MIN } from './node-version.js';
+import { findUnfitRuntime, NODE_MIN, requireNodeVersion } from './node-version.js';
 import { endWithNpm, handleSignalsAsInit } from './parent.js';
+import { applyHeapFlags, applyNodeSettings, passNodeSettings } from './start-settings.js';
 
 const SOURCE = fileURLToPath(new URL('../src/tools/cli/kvorum.ts', import.meta.url));
 /**
@@ -16,27 +16,25 @@ const SOURCE = fileURLToPath(new URL('../src/tools/cli/kvorum.ts', import.meta.u
  */
 const COMPILE_CACHE = fileURLToPath(new URL('../../.cache/kvorum', import.meta.url));
 
-const unfitRuntime = findUnfitRuntime(process.argv[2]);
+const [command, ...args] = process.argv.slice(2);
+const unfitRuntime = findUnfitRuntime(command);
 if (unfitRuntime !== undefined) {
   process.stderr.write(`error: this command needs Node.js ${NODE_MIN} or newer, not ${unfitRuntime}
   fix:  install Node.js, and run:  npx kvorum …
         (programs that import 'kvorum/client' run on ${unfitRuntime} too)\n`);
   process.exit(1);
 }
-if (process.argv[2] === 'start') applyAllocatorSettings();
-if (['dev', 'dev-temporary'].includes(process.argv[2])) passAllocatorSettings();
+requireNodeVersion();
+if (command === 'start') applyNodeSettings();
+if (command === 'dev' || command === 'dev-temporary') passNodeSettings();
+if (command === 'backup' || (command === 'import' && args.includes('--follow'))) applyHeapFlags();
 handleSignalsAsInit();
 endWithNpm();
 if (existsSync(SOURCE)) {
   const { runProgram } = await import('../scripts/program.js');
   await runProgram(SOURCE, process.argv.slice(2));
-} else if (isAbleNode()) {
+} else {
   process.env.NODE_COMPILE_CACHE ??= COMPILE_CACHE;
   nodeModule.enableCompileCache(process.env.NODE_COMPILE_CACHE);
   await import('../dist/program/kvorum.js');
-} else {
-  const what = `kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}`;
-  process.stderr.write(`error: ${what}
-  fix:  install a newer Node.js, or run one with npx:  npx -p node@26 kvorum …\n`);
-  process.exitCode = 1;
 }

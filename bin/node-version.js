@@ -1,7 +1,7 @@
-// Decides which Node.js versions can run Kvorum. The oldest is that of @types/node, so the compiler
-// finds every use of a later API.
+// Decides which versions of Node.js can run Kvorum. Earlier versions read data beyond the memory
+// slowly (src/base/host/disk/ffi.ts).
 
-export const NODE_MIN = '26.6';
+export const NODE_MIN = '26.10';
 
 /** These commands lock a directory or run a node. The others also work under Bun. */
 const NODE_COMMANDS = ['start', 'dev', 'init', 'doctor', 'backup'];
@@ -12,9 +12,13 @@ export function findUnfitRuntime(command) {
   return process.versions.bun !== undefined && NODE_COMMANDS.includes(command) ? 'Bun' : undefined;
 }
 
-/** Whether the current Node.js can run Kvorum. */
-export function isAbleNode() {
+/** Exits with a message if this Node.js is too old. */
+export function requireNodeVersion() {
   const [major, minor] = process.versions.node.split('.').map(Number);
   const [majorMin, minorMin] = NODE_MIN.split('.').map(Number);
-  return major > majorMin || (major === majorMin && minor >= minorMin);
+  if (major > majorMin || (major === majorMin && minor >= minorMin)) return;
+  const what = `kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}`;
+  process.stderr.write(`error: ${what}
+  fix:  install a newer Node.js, or run one with npx:  npx -p node@26 kvorum …\n`);
+  process.exit(1);
 }

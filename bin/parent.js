@@ -3,16 +3,15 @@
 // A child process must exit with its parent, however the parent ended. Process 1 of a container is
 // a special case, because the kernel ignores every signal for which that process has no handler.
 
-import { constants } from 'node:os';
-
 /**
  * Interval between checks of the parent, long enough to have negligible cost. A node that is
  * restarted within this interval waits for the lock on its data directory.
  */
 const POLL_MS = 200;
 
-/** Sends SIGTERM to this process as soon as `parent` has exited. */
-export function endWithParent(parent = process.ppid) {
+/** Sends SIGTERM to this process as soon as its parent has exited. */
+function endWithParent() {
+  const parent = process.ppid;
   const timer = setInterval(() => {
     if (process.ppid === parent) return;
     clearInterval(timer);
@@ -38,9 +37,10 @@ export function endWithNpm() {
  */
 export function handleSignalsAsInit() {
   if (process.pid !== 1) return;
+  const { convertProcessSignalToExitCode } = process.getBuiltinModule('node:util');
   for (const signal of ['SIGTERM', 'SIGINT']) {
     process.on(signal, () => {
-      if (process.listenerCount(signal) === 1) process.exit(128 + constants.signals[signal]);
+      if (process.listenerCount(signal) === 1) process.exit(convertProcessSignalToExitCode(signal));
     });
   }
 }

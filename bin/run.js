@@ -1,13 +1,13 @@
-// `node bin/run.js FILE args…` runs any TypeScript file of the checkout on the pinned Node.js
-// version.
+// `node bin/run.js FILE args…` runs any TypeScript file of the checkout.
 
 import * as nodeModule from 'node:module';
 import { resolve } from 'node:path';
 import { runProgram, SOURCE_CONDITION } from '../scripts/program.js';
+import { requireNodeVersion } from './node-version.js';
 
-// Resolves 'kvorum/client' to the source, because examples import it as users do. If this Node.js
-// does not support hooks, runProgram() starts a version that does.
-nodeModule.registerHooks?.({
+requireNodeVersion();
+// Resolves 'kvorum/client' to the source, because examples import it as users do.
+nodeModule.registerHooks({
   resolve(specifier, context, next) {
     if (specifier !== 'kvorum/client') return next(specifier, context);
     return next(specifier, { ...context, conditions: [...context.conditions, SOURCE_CONDITION] });

@@ -19,7 +19,7 @@ COPY . .
 # The package is already built, and has no sources.
 RUN if [ -d src ]; then npm ci --ignore-scripts --no-audit --no-fund && node scripts/build.js; fi
 RUN mkdir image && cp -R --parents package.json LICENSE *.md dist docs examples deploy \
-    bin/allocator.js bin/descriptors.js bin/kvorum.js bin/node-version.js bin/parent.js image
+    bin/descriptors.js bin/kvorum.js bin/node-version.js bin/parent.js bin/start-settings.js image
 # The files keep the modes of the build context, which a strict umask makes private to their owner.
 RUN chmod -R a+rX image
 

@@ -1,10 +1,9 @@
-// Paths within this checkout, and checks for whether its packages and its Node.js are installed.
+// Paths within this checkout, and checks for whether its packages are installed.
 
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { isAbleNode } from '../bin/node-version.js';
 
 export const ROOT = fileURLToPath(new URL('..', import.meta.url));
 export const STAMP = join(ROOT, 'node_modules', '.kvorum-setup');
@@ -13,17 +12,9 @@ export const LOCK_FILE = join(ROOT, 'package-lock.json');
 /** Environment variable for `npm ci`: tells scripts/prepare.js that a checkout is being set up. */
 export const IN_SETUP = 'KVORUM_IN_SETUP';
 
-/** The target of `node_modules/.bin/node`. */
-export const PINNED_NODE = join(
-  ROOT,
-  'node_modules/node/bin',
-  process.platform === 'win32' ? 'node.exe' : 'node',
-);
-
 export function isSetUp(withTools) {
   // A missing lock file means that the program was copied by hand together with its packages.
   if (!existsSync(LOCK_FILE)) return true;
-  if (!existsSync(PINNED_NODE) && !isAbleNode()) return false;
   const stamp = readIfThere(STAMP);
   return stamp === stampFor(true) || (!withTools && stamp === stampFor(false));
 }
@@ -35,16 +26,6 @@ export function isSetUp(withTools) {
 export function stampFor(withTools) {
   const digest = createHash('sha256').update(readFileSync(LOCK_FILE)).digest('hex');
   return `${digest} ${process.platform}-${process.arch}${withTools ? '' : ' to run'}\n`;
-}
-
-/** Path of the Node.js for child processes. */
-export function runtime() {
-  return existsSync(PINNED_NODE) ? PINNED_NODE : process.execPath;
-}
-
-/** Whether this process can run Kvorum; otherwise use runtime(). */
-export function mayRunHere() {
-  return isAbleNode() || runtime() === process.execPath;
 }
 
 export function readIfThere(path) {

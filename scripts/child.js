@@ -2,7 +2,7 @@
 // process's signals. Its exit status is reported as `{ code, signal }`.
 
 import { spawn } from 'node:child_process';
-import { constants } from 'node:os';
+import util from 'node:util';
 
 const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 
@@ -36,7 +36,7 @@ export function endAs({ code, signal }) {
   if (signal === null) process.exit(code);
   process.kill(process.pid, signal);
   // Exit explicitly, because PID 1 of a container survives the signal.
-  process.exit(128 + constants.signals[signal]);
+  process.exit(util.convertProcessSignalToExitCode(signal));
 }
 
 function forward(child, signal) {

@@ -61,7 +61,7 @@ const UNKNOWN = {
 
 const NO_NPM = {
   why: 'there is no npm on the PATH.',
-  fix: 'install Node.js with npm (any version >= 18), then run it again.',
+  fix: 'install Node.js with npm, then run it again.',
 };
 
 /** `startError` is set if npm could not be started. */

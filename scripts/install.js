@@ -5,13 +5,10 @@
 //     with `npm ci --omit=dev` are enough to run, without network or write access
 //   2 wait for another set-up, if one is running
 //   3 npm ci
-//   4 check that there is a Node.js that can run Kvorum
-//   5 write the stamp, which skips all this the next time
+//   4 write the stamp, which skips all this the next time
 
-import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { isAbleNode, NODE_MIN } from '../bin/node-version.js';
 import * as checkout from './checkout.js';
 import { endAs, runChild } from './child.js';
 import { explain } from './install-failure.js';
@@ -22,12 +19,6 @@ const OUTPUT_CHARS_MAX = 64 * 1024;
 
 export async function install(withTools) {
   if (adoptInstalledPackages(withTools)) return;
-  if (!withTools && isImage()) {
-    printError(`error: Kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}
-  fix:  build the image on a newer Node.js, or install its packages without --omit=dev, which
-        brings one`);
-    process.exit(1);
-  }
   const onWait = (pid) => printError(`Waiting for process ${pid} to finish the set-up …`);
   try {
     await withSetupLock(join(checkout.ROOT, '.kvorum'), () => installHere(withTools), onWait);
@@ -41,14 +32,12 @@ async function installHere(withTools) {
   // another process has finished the set-up
   if (checkout.isSetUp(withTools) || adoptInstalledPackages(withTools)) return;
   await npmCi();
-  requireRuntime();
   writeFileSync(checkout.STAMP, checkout.stampFor(true));
 }
 
 /** Returns whether manually installed packages are sufficient, and writes the stamp if they are. */
 function adoptInstalledPackages(withTools) {
-  if (!isInstalledByHand(withTools) || !(isAbleNode() || checkPinnedNode() === undefined))
-    return false;
+  if (!isInstalledByHand(withTools)) return false;
   try {
     writeFileSync(checkout.STAMP, checkout.stampFor(withTools));
   } catch (error) {
@@ -57,14 +46,6 @@ function adoptInstalledPackages(withTools) {
     if (!['EACCES', 'EPERM', 'EROFS'].includes(error.code)) throw error;
   }
   return true;
-}
-
-/**
- * Whether only the production packages were installed deliberately, as in a container image. Such
- * packages are never replaced at startup, because there may be no network.
- */
-function isImage() {
-  return isInstalledByHand(false) && !existsSync(join(checkout.ROOT, 'node_modules/node'));
 }
 
 /** Whether node_modules matches the lock file, according to npm's own record. */
@@ -94,7 +75,7 @@ function isForThisMachine({ os, cpu, libc }) {
 }
 
 function libcHere() {
-  return process.report?.getReport().header.glibcVersionRuntime === undefined ? 'musl' : 'glibc';
+  return process.report.getReport().header.glibcVersionRuntime === undefined ? 'musl' : 'glibc';
 }
 
 async function npmCi() {
@@ -103,9 +84,8 @@ async function npmCi() {
   const keep = (chunk) => {
     output = (output + chunk).slice(-OUTPUT_CHARS_MAX);
   };
-  // --include=dev: the runtime and the compiler are needed regardless of NODE_ENV.
-  // --engine-strict=false: an older Node.js may install, because the packages include a newer one.
-  const args = ['ci', '--include=dev', '--engine-strict=false', '--no-audit', '--no-fund'];
+  // --include=dev: the tools are needed regardless of NODE_ENV.
+  const args = ['ci', '--include=dev', '--no-audit', '--no-fund'];
   const options = {
     cwd: checkout.ROOT,
     env: { ...process.env, PATH: pathWithoutPackages(), [checkout.IN_SETUP]: '1' },
@@ -133,34 +113,8 @@ function describeProgress(wanted) {
     const there = manifests.filter((manifest) => existsSync(manifest)).length;
     if (there === 0) return 'requesting the packages from npm';
     if (there < manifests.length) return `${there} of ${manifests.length} packages unpacked`;
-    return existsSync(checkout.PINNED_NODE)
-      ? 'finishing'
-      : `all packages unpacked, fetching the Node.js runtime (about 60 MB)`;
+    return 'finishing';
   };
-}
-
-function requireRuntime() {
-  const trouble = checkPinnedNode();
-  if (trouble === undefined) return;
-  const what = existsSync(checkout.PINNED_NODE)
-    ? `the Node.js in node_modules/.bin does not work here (${trouble}).`
-    : 'npm installed the packages, but not the Node.js runtime (node_modules/.bin/node).';
-  if (isAbleNode()) {
-    printError(`Note: ${what} Continuing with this machine's own Node.js ${process.version}.`);
-    return;
-  }
-  throw new Error(`${what}
-  Why:        probably npm is told not to run install scripts (npm config get ignore-scripts).
-  What to do: run  npm rebuild node --ignore-scripts=false  and try again, or use a Node.js of
-              your own that is ${NODE_MIN} or newer (this one is ${process.version}).`);
-}
-
-/** Returns the reason why the pinned Node.js does not start, or undefined if it starts. */
-function checkPinnedNode() {
-  const { status, error, stderr } = spawnSync(checkout.PINNED_NODE, ['--version'], {
-    encoding: 'utf8',
-  });
-  return status === 0 ? undefined : (error?.message ?? stderr.trim().split('\n')[0]);
 }
 
 function printError(text) {

@@ -7,7 +7,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { IN_SETUP, ROOT, runtime } from './checkout.js';
+import { requireNodeVersion } from '../bin/node-version.js';
+import { IN_SETUP, ROOT } from './checkout.js';
 import { endAs, runChild } from './child.js';
 import { ensureSetUp } from './setup.js';
 
@@ -15,5 +16,6 @@ const isPacking = ['pack', 'publish'].includes(process.env.npm_command);
 if (isPacking) await ensureSetUp({ withTools: true });
 const hasTools = existsSync(join(ROOT, 'node_modules/rolldown'));
 if (hasTools && process.env[IN_SETUP] === undefined) {
-  endAs(await runChild(runtime(), [fileURLToPath(new URL('build.js', import.meta.url))]));
+  requireNodeVersion();
+  endAs(await runChild(process.execPath, [fileURLToPath(new URL('build.js', import.meta.url))]));
 }

@@ -2,11 +2,11 @@
 // dev`: `npm start -- --nodes 5`.
 
 import { join } from 'node:path';
-import { passAllocatorSettings } from '../bin/allocator.js';
 import { endWithNpm } from '../bin/parent.js';
+import { passNodeSettings } from '../bin/start-settings.js';
 import { ROOT } from './checkout.js';
 import { runProgram } from './program.js';
 
 endWithNpm();
-passAllocatorSettings();
+passNodeSettings();
 await runProgram(join(ROOT, 'src/tools/cli/kvorum.ts'), ['dev', ...process.argv.slice(2)]);

@@ -7,7 +7,8 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync }
 import { constants, setPriority, tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { ROOT, runtime } from './checkout.js';
+import util from 'node:util';
+import { ROOT } from './checkout.js';
 import { CACHE } from './program.js';
 import { SIMULATION_FLAGS } from './simulation-flags.js';
 import { isInstrumented, kindOf, mayOptimizeLate } from './test-files.js';
@@ -23,7 +24,7 @@ const running = new Set();
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
   process.once(signal, () => {
     for (const child of running) child.kill(signal);
-    process.exit(128 + constants.signals[signal]);
+    process.exit(util.convertProcessSignalToExitCode(signal));
   });
 }
 
@@ -111,7 +112,8 @@ function listTimes(byFile) {
   }));
 }
 
-async function runProcess(args, { directory, inBackground, timeout, env, program = runtime() }) {
+async function runProcess(args, options) {
+  const { directory, inBackground, timeout, env, program = process.execPath } = options;
   // Output goes to a file, because a process leaked by a test would keep a pipe open.
   const outputFile = join(directory, 'output');
   const descriptor = openSync(outputFile, 'a');

@@ -1,4 +1,4 @@
-// The test runner. It runs on the pinned Node.js, and every file belongs to one suite:
+// The test runner. Every file belongs to one suite:
 //
 //   npm test                     types, lint and format, and *.test.ts
 //   npm run test:long            *.long.test.ts

@@ -6,7 +6,6 @@
 import { equal } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createCleanupStack } from '../../test/support/host/pinned-node.ts';
 import { until } from '../../test/support/until.ts';
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { requireEtcd } from '../cluster/etcd-system.ts';
@@ -134,7 +133,7 @@ async function measureSystem(run: BenchmarkRun, layout: string, start: Starter):
   const dataCenters = layout.split('+').flatMap((count, index) => {
     return Array<string>(Number(count)).fill(DATA_CENTERS[index] as string);
   });
-  await using cleanup = createCleanupStack();
+  await using cleanup = new AsyncDisposableStack();
   const links = new LongLinks(dataCenters, options.integer('round-trip-ms'));
   cleanup.defer(() => links.close());
   run.activity = `${layout}: starting`;

@@ -2,8 +2,6 @@
 // every millisecond. The CPU time of the thread during the stall, according to the kernel,
 // separates work of the engine from time in which the thread was not scheduled.
 
-import { readThreadCpuUsage } from '../../test/support/host/pinned-node.ts';
-
 export interface Stall {
   readonly ms: number;
   /** Maximum CPU time of this thread within one stall, garbage collection included. */
@@ -47,6 +45,6 @@ export class StallMeter {
 }
 
 function threadCpuMs(): number {
-  const { user, system } = readThreadCpuUsage();
+  const { user, system } = process.threadCpuUsage();
   return (user + system) / 1000;
 }

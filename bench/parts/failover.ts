@@ -3,7 +3,6 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type RunningNode, startCluster } from '../../test/support/cluster-fixture.ts';
-import { createCleanupStack } from '../../test/support/host/pinned-node.ts';
 import { PeerRelay, RELAYED_SITE } from '../../test/support/network/peer-relay.ts';
 import { metricsOf } from '../../test/support/node-metrics.ts';
 import { until } from '../../test/support/until.ts';
@@ -76,7 +75,7 @@ export const failover: ClusterBenchmark = {
 };
 
 async function measureCluster(run: BenchmarkRun, faults: readonly Fault[], isRelayed: boolean) {
-  await using cleanup = createCleanupStack();
+  await using cleanup = new AsyncDisposableStack();
   const sites = Array(NODES).fill(RELAYED_SITE);
   const { nodes, stop } = await startCluster({ nodes: NODES, ...(isRelayed && { sites }) });
   cleanup.defer(stop);

@@ -1,6 +1,5 @@
 // Measures BullMQ: producers add jobs to one queue while a worker completes them.
 
-import { createCleanupStack } from '../../test/support/host/pinned-node.ts';
 import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { ratioTable } from '../cluster/comparison-table.ts';
 import type { Trial } from '../cluster/measurement.ts';
@@ -25,7 +24,7 @@ export const jobs: ClusterBenchmark = {
     const [count, concurrency] = [options.integer('jobs'), options.integer('connections')];
     const bullmq = loadBullmq();
     const systems = await run.startSystems();
-    await using cleanup = createCleanupStack();
+    await using cleanup = new AsyncDisposableStack();
     const trials: Trial[] = [];
     for (const system of systems) {
       const queues: JobQueue[] = [];

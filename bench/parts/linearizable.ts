@@ -1,7 +1,6 @@
 // Compares a linearizable keyspace with etcd. Both run on three nodes, and acknowledge a write when
 // it is on two disks.
 
-import { createCleanupStack } from '../../test/support/host/pinned-node.ts';
 import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { ratioTable } from '../cluster/comparison-table.ts';
 import { type EtcdClient, EtcdSystem } from '../cluster/etcd-system.ts';
@@ -52,7 +51,7 @@ export const linearizable: ClusterBenchmark = {
     const etcd = run.adopt(await EtcdSystem.start());
     const kvorum = await run.startKvorum({ nodes: 3, configuration: LINEARIZABLE });
     await writePlainKeys(kvorum, ids);
-    await using cleanup = createCleanupStack();
+    await using cleanup = new AsyncDisposableStack();
     const client = cleanup.adopt(await etcd.client(), (each) => each.close());
     await runCallers(callers, (count) => {
       return count < ids.length ? write(client, ids[count] as string) : undefined;

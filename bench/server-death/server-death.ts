@@ -5,7 +5,6 @@
 import { ok } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import { createCleanupStack } from '../../test/support/host/pinned-node.ts';
 import { until } from '../../test/support/until.ts';
 import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { fixed, joinCells, table } from '../cluster/markdown.ts';
@@ -120,7 +119,7 @@ async function measureRound(
   { modes, start }: Subject,
   { isIsolated, warmMs }: { readonly isIsolated: boolean; readonly warmMs: number },
 ): Promise<Outcome[]> {
-  await using cleanup = createCleanupStack();
+  await using cleanup = new AsyncDisposableStack();
   const owner: Setup['owner'] = { after: (stop) => cleanup.defer(stop) };
   // Only an isolation needs relays, which would change how servers notice a killed process.
   const system = await start({ owner, isRelayed: isIsolated });

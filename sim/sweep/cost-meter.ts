@@ -2,7 +2,6 @@
 
 import { GCProfiler, getHeapStatistics } from 'node:v8';
 import { COMMANDS } from '../../src/server/resp/command-table.ts';
-import { readThreadCpuUsage } from '../../test/support/host/pinned-node.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { readTotalSteps, takeStepsByPlace } from './step-counter.ts';
 
@@ -43,10 +42,10 @@ export async function measureCost(cluster: SimCluster, work: () => Promise<void>
   const stepsBefore = readTotalSteps();
   takeStepsByPlace();
   handlerRuns = 0;
-  const cpuBefore = readThreadCpuUsage();
+  const cpuBefore = process.threadCpuUsage();
   const heapBytes = await countHeapBytes(work);
   return {
-    cpuMs: readThreadCpuUsage(cpuBefore).user / 1_000,
+    cpuMs: process.threadCpuUsage(cpuBefore).user / 1_000,
     steps: readTotalSteps() - stepsBefore,
     stepsByPlace: takeStepsByPlace(),
     handlerRuns,

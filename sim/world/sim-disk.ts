@@ -106,7 +106,8 @@ export class SimDisk implements Disk {
         throw new KvorumError('DIRECTORY_LOCKED', `${this.#process.node} is in use`, fix);
       }
       this.#directory.lockedBy = this.#process;
-      return { release: () => this.#perform('unlocks its directory', () => this.#unlock()) };
+      const release = () => this.#perform('unlocks its directory', () => this.#unlock());
+      return { release, [Symbol.asyncDispose]: release };
     });
   }
 

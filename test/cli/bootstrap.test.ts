@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { HEAP_FLAGS } from '../../bin/start-settings.js';
 import { requires } from '../support/tools.ts';
 
 const BIN = fileURLToPath(new URL('../../bin', import.meta.url));
@@ -120,29 +121,30 @@ test('a process shuts down cleanly when its parent exits', () =>
     const underNpm = `import { endWithNpm } from '${BIN}/parent.js';
       endWithNpm();
       await import('${file}');`;
-    const workers = [
-      `['${SCRIPTS}/stand-in.js', process.pid, '${file}']`,
-      `['--input-type=module', '-e', ${JSON.stringify(underNpm)}]`,
-    ];
-    const results = workers.map((args) => {
-      const starter = script(`import { spawn } from 'node:child_process';
-        const env = { ...process.env, npm_lifecycle_script: 'node scripts/start.js' };
-        spawn(process.execPath, ${args}, { stdio: 'inherit', env });`);
-      return node(starter, (kill) => kill('SIGKILL'));
-    });
-    for (const { stdout } of await Promise.all(results)) equal(stdout, 'up\nstopped\n');
+    const starter = script(`import { spawn } from 'node:child_process';
+      const env = { ...process.env, npm_lifecycle_script: 'node scripts/start.js' };
+      spawn(process.execPath, ${JSON.stringify(script(underNpm))}, { stdio: 'inherit', env });`);
+    equal((await node(starter, (kill) => kill('SIGKILL'))).stdout, 'up\nstopped\n');
   }));
 
-test('an unsupported Node.js leaves the sources to the pinned one', async () => {
-  const { stdout } = await node(
-    script(`import { mayRunHere } from '${SCRIPTS}/checkout.js';
-      Object.defineProperty(process, 'execPath', { value: '/usr/bin/node' });
-      for (const value of ['24.9.0', '26.5.0', '26.6.0']) {
-        Object.defineProperty(process.versions, 'node', { value });
-        console.log(String(mayRunHere()));
-      }`),
-  );
-  equal(stdout, 'false\nfalse\ntrue\n');
+test('each entry point reports a Node.js that is too old', async () => {
+  const runAs = (version: string, args: readonly string[]) => {
+    const pretend = `Object.defineProperty(process.versions, 'node', { value: '${version}' });`;
+    return node(['--import', `data:text/javascript,${encodeURIComponent(pretend)}`, ...args]);
+  };
+  const runMissing = [join(BIN, 'run.js'), '/no/such.ts'];
+  for (const args of [
+    [join(BIN, 'kvorum.js'), '--version'],
+    runMissing,
+    [join(SCRIPTS, 'start.js'), '--help'],
+    [join(SCRIPTS, 'test.js'), 'no-such-test'],
+  ]) {
+    const { code, stderr } = await runAs('26.9.0', args);
+    match(stderr, /needs Node.js 26.10 or newer.*\n *fix: /);
+    equal(code, 1);
+  }
+  match((await runAs('26.10.0', runMissing)).stderr, /There is no/);
+  match((await runAs('27.0.0', runMissing)).stderr, /There is no/);
 });
 
 test('setups are mutually exclusive, and a stale lock is ignored', () =>
@@ -168,7 +170,7 @@ test('setups are mutually exclusive, and a stale lock is ignored', () =>
     deepEqual(await readdir(directory), []);
   }));
 
-test('an image without dev tools is not reinstalled, and reports the required Node.js', () =>
+test('an image without dev tools is not reinstalled', () =>
   withDirectory(async (directory) => {
     await cp(BIN, join(directory, 'bin'), { recursive: true });
     await cp(SCRIPTS, join(directory, 'scripts'), { recursive: true });
@@ -176,19 +178,13 @@ test('an image without dev tools is not reinstalled, and reports the required No
     await writeFile(join(directory, 'src/tools/cli/kvorum.ts'), "console.log('runs');");
     await mkdir(join(directory, 'node_modules/commander'), { recursive: true });
     const packages = { 'node_modules/commander': { version: '1.0.0' } };
-    const tools = { 'node_modules/node': { version: '26.0.0', dev: true } };
+    const tools = { 'node_modules/typescript': { version: '7.0.0', dev: true } };
     const lockFile = JSON.stringify({ packages: { ...packages, ...tools } });
     await writeFile(join(directory, 'package-lock.json'), lockFile);
     const installed = join(directory, 'node_modules/.package-lock.json');
     await writeFile(installed, JSON.stringify({ packages }));
     const program = join(directory, 'bin/kvorum.js');
     equal((await node([program])).stdout, 'runs\n');
-    await rm(join(directory, 'node_modules/.kvorum-setup'));
-    const old = `Object.defineProperty(process.versions, 'node', { value: '24.18.0' });`;
-    const preload = `data:text/javascript,${encodeURIComponent(old)}`;
-    const { code, stderr } = await node(['--import', preload, program]);
-    match(stderr, /needs Node.js 26.6 or newer[\s\S]*fix: /);
-    equal(code, 1);
   }));
 
 test('a failed installation is explained', async () => {
@@ -203,22 +199,24 @@ test('a failed installation is explained', async () => {
   match(await explained('something else'), /something else[\s\S]*manually/);
 });
 
-test('a node gets the allocator settings, and keeps its process ID', requires('linux'), () =>
+test('a node gets its start settings, and keeps its process ID', requires('linux'), () =>
   withDirectory(async (directory) => {
     const file = join(directory, 'program.mjs');
     await writeFile(
       file,
       `import { readFileSync } from 'node:fs';
-      import { applyAllocatorSettings } from '${BIN}/allocator.js';
-      applyAllocatorSettings();
+      import { applyNodeSettings } from '${BIN}/start-settings.js';
+      applyNodeSettings();
       const atStart = readFileSync('/proc/self/environ', 'utf8').split('\\0');
       const settings = atStart.filter((each) => /^MALLOC_(ARENA|MMAP)/.test(each)).sort();
-      console.log(process.pid, process.execArgv.join(), process.argv[2], ...settings);`,
+      console.log(process.pid, typeof gc, process.execArgv.join(), process.argv[2], ...settings);`,
     );
     const env = { MALLOC_ARENA_MAX: '3' };
     const args = ['--no-addons', file, 'start'];
     const { pid, stderr, stdout } = spawnSync(process.execPath, args, { env, encoding: 'utf8' });
-    equal(stdout, `${pid} --no-addons start MALLOC_ARENA_MAX=3 MALLOC_MMAP_THRESHOLD_=262144\n`);
+    const flags = [...HEAP_FLAGS, '--no-addons'].join();
+    const settings = 'MALLOC_ARENA_MAX=3 MALLOC_MMAP_THRESHOLD_=262144';
+    equal(stdout, `${pid} function ${flags} start ${settings}\n`);
     equal(stderr, '');
   }),
 );
@@ -228,9 +226,9 @@ test('a profiled node is not replaced by another process', requires('linux'), ()
     const file = join(directory, 'program.mjs');
     await writeFile(
       file,
-      `import { applyAllocatorSettings } from '${BIN}/allocator.js';
+      `import { applyNodeSettings } from '${BIN}/start-settings.js';
       console.log('started');
-      applyAllocatorSettings();`,
+      applyNodeSettings();`,
     );
     const countStarts = (flags: string[], env = {}) => {
       const options = { cwd: directory, env, encoding: 'utf8' } as const;

@@ -89,7 +89,7 @@ test('the package, installed into an empty project', async (t) => {
     const old = `Object.defineProperty(process.versions, 'node', { value: '24.18.0' });`;
     const preload = `data:text/javascript,${encodeURIComponent(old)}`;
     const { code, stderr } = await run(['--import', preload, cli, '--version']);
-    match(stderr, /needs Node.js 26.6 or newer[\s\S]*fix:/);
+    match(stderr, /needs Node.js 26.10 or newer[\s\S]*fix:/);
     equal(code, 1);
   });
 

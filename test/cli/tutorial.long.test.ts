@@ -10,7 +10,6 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { cleanEnvironment, PROGRAM } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { escapeRegExp } from '../support/host/pinned-node.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
@@ -62,7 +61,7 @@ function parseSteps(page: string): Step[] {
 function patternOf(expected: string): RegExp {
   const parts = expected.split('…').map((part) => {
     const words = part.trim().split(/\s+/);
-    return words.map((word) => escapeRegExp(word)).join('\\s+');
+    return words.map((word) => RegExp.escape(word)).join('\\s+');
   });
   return new RegExp(`^\\s*${parts.join('[\\s\\S]*')}\\s*$`);
 }

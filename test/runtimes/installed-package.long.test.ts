@@ -1,6 +1,5 @@
 // Runs the packed and installed package on the oldest supported Node.js, and `kvorum/testing` under
-// Bun and Deno. A checkout would switch to the Node.js that it pins, so no other test sees what
-// these runtimes lack.
+// Bun and Deno. No other test sees what these runtimes lack.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -15,7 +14,7 @@ import { installPackage } from '../support/install-package.ts';
 import { untilNothingIsLeft } from '../support/leftovers.ts';
 import { requires, toolPath } from '../support/tools.ts';
 
-/** These tests run on the pinned Node.js, against nodes of the package. */
+/** These tests run on the Node.js of the runner, against nodes of the package. */
 const CLIENT_TESTS = ['test/runtimes/served-runtime.test.ts', 'test/differential/commands.test.ts'];
 /** The release suite adds these tests. */
 const FURTHER_CLIENT_TESTS = [

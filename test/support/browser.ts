@@ -1,7 +1,6 @@
 // A real browser for tests: headless Chromium, and the steps that a user of the console takes.
 
 import { chromium, type Locator, type Page } from 'playwright-core';
-import { escapeRegExp } from './host/pinned-node.ts';
 import { until } from './until.ts';
 
 const FLAGS = [
@@ -57,7 +56,7 @@ export class Browser {
   async click(text: string): Promise<void> {
     const scope = this.#reachable();
     const controls = scope.locator('button:enabled, a, label, summary').filter({ visible: true });
-    const hasText = new RegExp(`^\\s*${escapeRegExp(text)}\\s*$`);
+    const hasText = new RegExp(`^\\s*${RegExp.escape(text)}\\s*$`);
     // A row of the key list also shows a type and a size, besides the name.
     const hasName = controls.filter({ has: this.page.locator('.name', { hasText }) });
     const hasLabel = controls.and(scope.getByLabel(text, { exact: true }));

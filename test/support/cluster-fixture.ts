@@ -19,7 +19,7 @@ import { join, sep } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { ALLOCATOR_SETTINGS } from '../../bin/allocator.js';
+import { ALLOCATOR_SETTINGS, HEAP_FLAGS } from '../../bin/start-settings.js';
 import { type Address, joinAddress } from '../../src/base/ids.ts';
 import type { ClusterStatus } from '../../src/cluster/node/status.ts';
 import { type ConnectionOptions, RespConnection } from '../../src/tools/client/resp-connection.ts';
@@ -212,7 +212,7 @@ export class RunningNode {
 
   /** Starts the process and resolves when it reports that it is ready. */
   async start(): Promise<void> {
-    const program = [NODE, ...this.#runtimeFlags, this.program];
+    const program = [NODE, ...HEAP_FLAGS, ...this.#runtimeFlags, this.program];
     const start = ['start', ...this.#flags, '--stop-with-parent'];
     const [command = '', ...args] = [...this.site.launcher, ...program, ...start];
     const child = spawn(command, args, {

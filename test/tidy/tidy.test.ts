@@ -91,10 +91,11 @@ test('the package asks for the Node.js that its command needs', () => {
   deepEqual(JSON.parse(read('package.json')).engines, { node: `>=${NODE_MIN}` });
 });
 
-test('the types are those of the oldest supported Node.js', () => {
+test('the types have no API that the oldest supported Node.js lacks', () => {
   // The third number counts the corrections of the types, not the releases of Node.js.
   const typesVersion: string = JSON.parse(read('package.json')).devDependencies['@types/node'];
-  deepEqual(typesVersion.replace(/\.\d+$/, ''), NODE_MIN);
+  const described = typesVersion.replace(/\.\d+$/, '');
+  ok(described.localeCompare(NODE_MIN, 'en', { numeric: true }) <= 0, described);
 });
 
 test('pure files perform no I/O', () => expectNone(purityFindings(files)));

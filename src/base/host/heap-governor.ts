@@ -10,22 +10,23 @@
 // heavy, and the budget pays for the difference. A command lives until its commit, so under
 // pipelines much of a small young generation survives a collection and must be copied.
 //
-// malloc keeps most of the memory that was once in use, so these peaks add up. Flags for heap sizes
-// take effect only when a process starts. The governor uses flags that V8 reads while it runs, so
-// it works however the node was started. If a later V8 ignores them, the node takes more memory.
-// The governor can only stop the young generation from growing. Loading the modules leaves it at
-// 32 MiB (64 MiB when they run from source), until the heap is shrunk (heap-shrinker.ts).
+// malloc keeps most of the memory that was once in use, so these peaks add up. The governor can
+// only stop the young generation from growing. Loading the modules leaves it at 32 MiB (64 MiB when
+// they run from source), until the heap is shrunk (heap-shrinker.ts).
+//
+// The process starts with the flags of bin/start-settings.js. Without them there is no gc(), so the
+// governor can only start markings, and the node takes more memory and processor time.
 //
 // The governor lets its markings finish by themselves, unless the garbage exceeds its bounds. Any
 // call of gc(), even for the young generation, makes V8 mark the rest in one long pause. V8 then
 // also drops the hidden classes that have no instance at that moment, and with them the optimized
-// code of the requests. The shrinker's markings need no such care, because the thread is idle.
+// code of the requests. The shrinker needs no such care, because the thread is idle.
 
 import { randomInt } from 'node:crypto';
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
-import { disableMemoryReducer, HeapShrinker, startMarking } from './heap-shrinker.ts';
+import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads';
+import { HeapShrinker, startMarking } from './heap-shrinker.ts';
 
 const MIB = 1024 * 1024;
 
@@ -65,7 +66,8 @@ const MARKING_MS_MAX = 3_000;
  */
 const OVERDUE_FACTOR = 2;
 
-type Collect = (options?: { readonly type: 'minor' }) => void;
+/** The key under which further threads learn that the main thread has a governor. */
+const IS_GOVERNED = 'kvorum: the heap is governed';
 
 interface Policy {
   /** Size of a semi-space, which is half of the young generation. */
@@ -102,17 +104,13 @@ let uncheckedBytes = 0;
 
 /** Starts the governor. Call it once on the main thread of a node, before other threads start. */
 export function governMainHeap(memoryBytes = SMALL_NODE_BYTES): void {
-  // The heap is small, so by default V8 would leave so little headroom that it marked ten times a
-  // second.
-  setFlagsFromString('--heap-growing-percent=300');
-  // The minimum semi-space size is set for threads that start later, whose young generation cannot
-  // grow while this thread's is capped.
-  setFlagsFromString(`--min-semi-space-size=${JOB_THREAD.semiSpaceBytes / MIB}`);
-  // Buffers are freed by the collection itself, so that their size is exact after it.
-  setFlagsFromString('--no-concurrent-array-buffer-sweeping');
-  setFlagsFromString('--expose-gc');
-  disableMemoryReducer();
+  setEnvironmentData(IS_GOVERNED, true);
   governor ??= new HeapGovernor(choosePolicy(memoryBytes));
+}
+
+/** Whether the process has started with the flags of bin/start-settings.js. */
+export function hasHeapFlags(): boolean {
+  return globalThis.gc !== undefined;
 }
 
 /** Returns the part of `--memory` that the heap of the main thread takes. */
@@ -148,7 +146,7 @@ export function collectGarbage(): void {
 
 /** Starts the governor on the background job thread. It has no effect without governMainHeap(). */
 export function governJobHeap(): void {
-  if ('gc' in globalThis) governor ??= new HeapGovernor(JOB_THREAD);
+  if (getEnvironmentData(IS_GOVERNED)) governor ??= new HeapGovernor(JOB_THREAD);
 }
 
 /**
@@ -169,7 +167,6 @@ class HeapGovernor {
   readonly #policy: Policy;
   /** The policy for light traffic. It sizes the young generation and says when marking starts. */
   readonly #lightPolicy: Policy;
-  readonly #collect = runInNewContext('gc') as Collect;
   // V8 also collects on its own, so the two fields below are the lowest sizes seen since a
   // collection.
   /** Bytes of buffers that survived the last collection. */
@@ -222,7 +219,7 @@ class HeapGovernor {
       return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, heap.oldBytes / 3);
     };
     const allowedBytes = nowMs < this.#lullEndMs ? oldBytes : current.oldBytes;
-    if (fillOf(oldBytes) > OVERDUE_FACTOR) this.#collectAll();
+    if (fillOf(oldBytes) > OVERDUE_FACTOR && hasHeapFlags()) this.#collectAll();
     else if (fillOf(allowedBytes) > this.#markingShare) this.startMarking();
   }
 
@@ -259,6 +256,14 @@ class HeapGovernor {
     this.#totals = totals;
   }
 
+  /**
+   * Sets the only flag of V8 that changes while a node runs. `--max-semi-space-size` cannot replace
+   * it, because that size follows neither the traffic nor the resource limits of other threads.
+   *
+   * The change is safe. In V8 14.6, only Heap::ExpandNewSpaceSize() acts on the factor. It reads
+   * that integer once, during a pause, and grows the space if the product exceeds the present size.
+   * Nothing else is derived from the factor, and both values are valid for any thread at any time.
+   */
   #limitYoungGeneration(semiSpaceBytes: number, policy: Policy): void {
     // The reported size is a power of two minus the page headers.
     const mayGrow = semiSpaceBytes < 0.75 * policy.semiSpaceBytes;
@@ -268,12 +273,12 @@ class HeapGovernor {
   }
 
   #collectYoung(): void {
-    this.#collect({ type: 'minor' });
+    globalThis.gc?.({ type: 'minor' });
     this.#survivingBytes = getHeapStatistics().external_memory;
   }
 
   #collectAll(): void {
-    this.#collect();
+    globalThis.gc?.();
     this.#noteFullCollection();
   }
 

@@ -1,10 +1,12 @@
 // Returns the unused memory of a thread's heap to the system when the thread has become idle. Such
-// a collection compacts the heap, which pauses the thread for about 100 ms, and discards optimized
-// code, so the next ten thousand requests take about twice the CPU time. V8's memory reducer would
-// run it every 100 seconds under any steady load, so the shrinker replaces the reducer.
+// a collection compacts the heap twice, which pauses the thread for 100 to 200 ms, and discards
+// optimized code, so the next ten thousand requests take about twice the CPU time. V8's memory
+// reducer would compact every 100 seconds under any steady load, so the shrinker replaces the
+// reducer. A process that has started without the flags of bin/start-settings.js keeps the reducer.
 
 import { randomInt } from 'node:crypto';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics } from 'node:v8';
+import { sumOf } from '../lists/sums.ts';
 
 const MIB = 1024 * 1024;
 
@@ -22,15 +24,11 @@ const GROWTH_BYTES_MIN = 12 * MIB;
  * collection.
  */
 const MARKING_TRIGGER_BYTES = 66 * MIB;
-/** The longest delay that the flags of the memory reducer accept: 24 days. */
-const REDUCER_DELAY_MS = 2 ** 31 - 1;
-
-/** Disables V8's memory reducer for all threads, each of which then needs a HeapShrinker. */
-export function disableMemoryReducer(): void {
-  // `--no-memory-reducer` would take effect only when a process starts.
-  setFlagsFromString(`--memory-reducer-delay-ms=${REDUCER_DELAY_MS}`);
-  setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${REDUCER_DELAY_MS}`);
-}
+/**
+ * A heap with more old objects than this, such as search indexes, is not compacted, because the
+ * pause grows with them. An incremental marking still returns its empty pages.
+ */
+const COMPACTED_BYTES_MAX = 96 * MIB;
 
 /**
  * Starts incremental marking by allocating a large buffer, whose pages are never touched and so
@@ -62,12 +60,9 @@ export class HeapShrinker {
     this.#operations += 1;
   }
 
-  /** Starts an incremental collection that also shrinks the heap. */
   shrink(): void {
-    // V8 chooses the kind of a collection when its marking starts.
-    setFlagsFromString('--optimize-for-size');
-    startMarking();
-    setFlagsFromString('--no-optimize-for-size');
+    if (measureOldBytes() > COMPACTED_BYTES_MAX) startMarking();
+    else globalThis.gc?.({ type: 'major', execution: 'sync', flavor: 'last-resort' });
     this.#shrunkBytes = Number.POSITIVE_INFINITY;
     this.#postpone();
   }
@@ -85,4 +80,9 @@ export class HeapShrinker {
   #postpone(): void {
     this.#idlePeriodsLeft = randomInt(IDLE_PERIODS.min, IDLE_PERIODS.max + 1);
   }
+}
+
+function measureOldBytes(): number {
+  const spaces = getHeapSpaceStatistics().filter((space) => !space.space_name.startsWith('new_'));
+  return sumOf(spaces, (space) => space.space_used_size);
 }

@@ -150,7 +150,7 @@ export interface DiskSpace {
   readonly fileSystemId?: string;
 }
 
-export interface DiskLock {
+export interface DiskLock extends AsyncDisposable {
   release(): Promise<void>;
 }
 

@@ -45,12 +45,8 @@ const ON_START_SERVES_INTACT_DATA =
  * Checks the data directory. Rejects with DIRECTORY_LOCKED if a node is using it, or with IO_ERROR.
  */
 export async function checkDirectory(host: CheckHost): Promise<DirectoryReport> {
-  const lock = await host.disk.lock();
-  try {
-    return await new DirectoryCheck(host).run();
-  } finally {
-    await lock.release();
-  }
+  await using _lock = await host.disk.lock();
+  return await new DirectoryCheck(host).run();
 }
 
 class DirectoryCheck {

@@ -37,7 +37,7 @@ export async function cloneMachines(
     const disk = await openNodeDisk(directory);
     const lock = await disk.lock();
     cleanUp.defer(() => restoreOwner(directory, disk));
-    cleanUp.defer(() => lock.release());
+    cleanUp.use(lock);
     const plan = await planClone({ disk, log: silentLog }, { machines, isForced, locateProcess });
     if (plan !== undefined) plans.push({ ...plan, directory, disk });
   }

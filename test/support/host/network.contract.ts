@@ -15,7 +15,6 @@ import {
   sleep,
 } from '../../../src/base/host/host.ts';
 import { type Address, joinAddress, splitAddress } from '../../../src/base/ids.ts';
-import { createCleanupStack } from './pinned-node.ts';
 
 /** Two nodes that can reach each other. */
 export interface NetworkPair {
@@ -38,7 +37,7 @@ export function networkContract(kind: string, withNetworks: WithNetworks): void 
 
 /** An endpoint that a failed test has left open would keep its process alive. */
 async function runAndClose(body: Guarantee, pair: NetworkPair): Promise<void> {
-  await using endpoints = createCleanupStack();
+  await using endpoints = new AsyncDisposableStack();
   const track = (network: Network): Network => ({
     open: async (...args) => endpoints.adopt(await network.open(...args), (each) => each.close()),
   });

@@ -210,7 +210,7 @@ test('a first miss bypasses the real page cache, and a repeated miss fills it', 
 
 function dropPages(fd: number): void {
   const POSIX_FADV_DONTNEED = 4;
-  const signature = { arguments: ['int32', 'int64', 'int64', 'int32'], return: 'int32' };
+  const signature = { arguments: ['int32', 'int64', 'int64', 'int32'], return: 'int32' } as const;
   const library = loadFfi()?.dlopen(null, { posix_fadvise: signature });
   library?.functions.posix_fadvise(fd, 0n, 0n, POSIX_FADV_DONTNEED);
 }

@@ -232,13 +232,12 @@ async function lockDirectory(directory: string): Promise<DiskLock> {
   if (lock === undefined) throw await lockedError(directory, pidFile);
   const ignoreError = () => undefined;
   await writeFile(pidFile, `${process.pid}\n`, { mode }).catch(ignoreError);
-  return {
-    async release() {
-      if (!lock.isHeld()) return;
-      await rm(pidFile, { force: true }).catch(ignoreError);
-      lock.release();
-    },
+  const release = async () => {
+    if (!lock.isHeld()) return;
+    await rm(pidFile, { force: true }).catch(ignoreError);
+    lock.release();
   };
+  return { release, [Symbol.asyncDispose]: release };
 }
 
 async function repairAndLock(path: string, mode: number): Promise<FileLock | undefined> {

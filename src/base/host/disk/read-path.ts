@@ -51,7 +51,7 @@ function findUncachedPath(file: FileHandle | undefined): ReadPath | undefined {
     return {
       way: 'thread-pool',
       why: `Node.js ${version} on ${platform} ${arch} cannot call preadv2() through node:ffi`,
-      fix: `${IF_LARGE} use Node.js 26.10 or newer on Linux (x64 or arm64).`,
+      fix: `${IF_LARGE} use an official build of Node.js on Linux (x64 or arm64).`,
     };
   }
   if (file === undefined || pageCache.supports(file.fd)) return undefined;

@@ -41,12 +41,8 @@ export async function beginRejoin(
   { uuid, topology }: Rejoin,
   folder: string,
 ): Promise<void> {
-  const lock = await disk.lock();
-  try {
-    await writeClusterRecord(disk, { uuid, rejoin: { folder, topology } });
-  } finally {
-    await lock.release();
-  }
+  await using _lock = await disk.lock();
+  await writeClusterRecord(disk, { uuid, rejoin: { folder, topology } });
 }
 
 /**
@@ -60,17 +56,13 @@ export async function finishRejoin(
 ): Promise<void> {
   const { disk } = host;
   if ((await readIntactRecord(host))?.rejoin === undefined) return;
-  const lock = await disk.lock();
-  try {
-    // Another process may have finished the rejoin before this process got the lock.
-    const { uuid, rejoin } = (await readIntactRecord(host)) ?? {};
-    if (rejoin === undefined) return;
-    const { folder, topology } = rejoin;
-    await moveFiles((await disk.list()).filter(isEngineFile), folder);
-    const { clusterId } = decodeTopology(topology);
-    await writeIdentity(disk, { clusterId, nodeId, topology, incarnation: 0, closedAt: undefined });
-    await writeClusterRecord(disk, { uuid });
-  } finally {
-    await lock.release();
-  }
+  await using _lock = await disk.lock();
+  // Another process may have finished the rejoin before this process got the lock.
+  const { uuid, rejoin } = (await readIntactRecord(host)) ?? {};
+  if (rejoin === undefined) return;
+  const { folder, topology } = rejoin;
+  await moveFiles((await disk.list()).filter(isEngineFile), folder);
+  const { clusterId } = decodeTopology(topology);
+  await writeIdentity(disk, { clusterId, nodeId, topology, incarnation: 0, closedAt: undefined });
+  await writeClusterRecord(disk, { uuid });
 }

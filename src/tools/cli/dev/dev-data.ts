@@ -125,32 +125,27 @@ async function replaceAddresses(
   directory: string,
 ): Promise<void> {
   const disk = await openNodeDisk(directory);
-  const lock = await disk.lock();
-  try {
-    const identity = await readIdentity(disk);
-    if (identity?.topology === undefined) return;
-    const topology = decodeTopology(identity.topology);
-    const members = topology.members.map((member): ClusterMember => {
-      if (!isPresent(member)) return member;
-      const { clientAddress, httpAddress, peerAddress } = placeOf(numberOfNode(member.name));
-      return { ...member, clientAddress, httpAddress, peerAddress };
+  await using _lock = await disk.lock();
+  const identity = await readIdentity(disk);
+  if (identity?.topology === undefined) return;
+  const topology = decodeTopology(identity.topology);
+  const members = topology.members.map((member): ClusterMember => {
+    if (!isPresent(member)) return member;
+    const { clientAddress, httpAddress, peerAddress } = placeOf(numberOfNode(member.name));
+    return { ...member, clientAddress, httpAddress, peerAddress };
+  });
+  const moved = encodeTopology({ ...topology, members });
+  if (!moved.equals(identity.topology)) await writeIdentity(disk, { ...identity, topology: moved });
+  // The node knows no address of another cluster, so it need not prove that it is no copy.
+  const record = await readAddressRecord({ disk, log: silentLog });
+  const own = members.find(({ id }) => id === identity.nodeId);
+  if (record !== undefined && own !== undefined && record.peerAddress !== own.peerAddress) {
+    const { peerAddress } = own;
+    await writeAddressRecord(disk, {
+      ...record,
+      peerAddress,
+      configured: [],
+      refusal: undefined,
     });
-    const moved = encodeTopology({ ...topology, members });
-    if (!moved.equals(identity.topology))
-      await writeIdentity(disk, { ...identity, topology: moved });
-    // The node knows no address of another cluster, so it need not prove that it is no copy.
-    const record = await readAddressRecord({ disk, log: silentLog });
-    const own = members.find(({ id }) => id === identity.nodeId);
-    if (record !== undefined && own !== undefined && record.peerAddress !== own.peerAddress) {
-      const { peerAddress } = own;
-      await writeAddressRecord(disk, {
-        ...record,
-        peerAddress,
-        configured: [],
-        refusal: undefined,
-      });
-    }
-  } finally {
-    await lock.release();
   }
 }

@@ -80,7 +80,7 @@ async function withNodeLocks(directories: readonly string[], action: () => Promi
     for (const directory of directories) {
       for (const number of [1, ...(await listStoredProcesses(directory))]) {
         const disk = await openNodeDisk(processDirectory(directory, number));
-        locks.adopt(await disk.lock(), (lock) => lock.release());
+        locks.use(await disk.lock());
       }
     }
     await action();

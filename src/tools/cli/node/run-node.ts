@@ -8,7 +8,7 @@
 // A node that must rejoin its cluster (node/identity/) is closed and started again in this process.
 
 import { flushCompileCache } from 'node:module';
-import { governMainHeap } from '../../../base/host/heap-governor.ts';
+import { governMainHeap, hasHeapFlags } from '../../../base/host/heap-governor.ts';
 import { openSecurity } from '../../../base/host/network/security.ts';
 import { nodeClock } from '../../../base/host/node-clock.ts';
 import { fitCommandsToMemory } from '../../../parts/datatypes/command-memory.ts';
@@ -26,6 +26,11 @@ import {
   waitForMachine,
 } from './server-process.ts';
 
+const WITHOUT_FLAGS = {
+  why: 'the process could not restart itself with them, so it may exceed its bound on memory',
+  fix: 'Pass the flags to Node.js (docs/operating/install.md#memory).',
+};
+
 /**
  * Resolves when a signal has stopped the node; rejects if it could not start. `place` is given if a
  * supervisor has started this process.
@@ -41,6 +46,7 @@ export async function runNode(
   fitCommandsToMemory(config.storage.memoryBytes ?? Number.POSITIVE_INFINITY);
   const server = openServerProcess(config);
   const { log } = server;
+  if (!hasHeapFlags()) log.info('running without the flags of V8', WITHOUT_FLAGS);
   const link = place && new SupervisorLink(place, { name: config.member.name, log });
   const stopped = untilStopped(log, options.stopsWithParent, link?.stopDue);
   await waitForMachine(config, server, { isAttended: options.isAttended, stopped });

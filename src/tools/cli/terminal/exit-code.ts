@@ -1,6 +1,6 @@
 // The exit codes of commands. Scripts depend on them, so the numbers never change.
 
-import { constants } from 'node:os';
+import { convertProcessSignalToExitCode } from 'node:util';
 import { type ErrorCode, hasCode } from '../../../base/errors.ts';
 import { NodeError } from '../../admin/node-refusal.ts';
 
@@ -24,7 +24,7 @@ export const EXIT_CODES_HELP = `Exit codes:
 
 /** Exits with the code by which shells and containers report a process that a signal has ended. */
 export function exitBySignal(signal: NodeJS.Signals): never {
-  process.exit(128 + constants.signals[signal]);
+  process.exit(convertProcessSignalToExitCode(signal));
 }
 
 const USAGE: readonly ErrorCode[] = ['BAD_OPTION', 'LEVEL_IMPOSSIBLE', 'NO_SUCH_KEYSPACE'];

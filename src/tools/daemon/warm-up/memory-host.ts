@@ -57,7 +57,7 @@ export class MemoryDisk implements Disk {
   }
 
   async lock(): Promise<DiskLock> {
-    return { release: nextTick };
+    return { release: nextTick, [Symbol.asyncDispose]: nextTick };
   }
 
   #find(name: string): MemoryFile {
