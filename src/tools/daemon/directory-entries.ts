@@ -12,6 +12,7 @@ import { temporaryNameOf } from '../../parts/storage/files/whole-file.ts';
 import { isNodeFile, isStoredData } from '../../parts/storage/open-engine.ts';
 import { parseProcessDirectory } from '../config/process-config.ts';
 import { SAVED_USERS_NAME } from '../config/saved-users.ts';
+import { ABORT_REPORTS_NAME } from './abort-reports.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
 import { DEFAULT_PORTS_NAME } from './default-ports-file.ts';
 import { POD_NAME } from './pod-file.ts';
@@ -30,14 +31,15 @@ const BINARY_SIGNATURE = /^KV[A-Z]{2}/;
 const UNWRITTEN = /^\0*$/;
 const SIGNATURE_BYTES = 16;
 
-/** Whether a node writes a file or the subdirectory of a process under this name. */
+/** Whether a node writes a file or a subdirectory under this name. */
 export function isNodeEntry(name: string): boolean {
-  if (findSignature(name) !== undefined) return true;
+  if (findSignature(name) !== undefined || name === ABORT_REPORTS_NAME) return true;
   return name.startsWith(LOCK_NAME_PREFIX) || parseProcessDirectory(name) !== undefined;
 }
 
 /** Whether a node cannot start unless it may open this entry. */
 export function isNeededNodeEntry(name: string): boolean {
+  if (name === ABORT_REPORTS_NAME) return false;
   return isNodeEntry(name) && (name === LOCK_FILE_NAME || !name.startsWith(LOCK_NAME_PREFIX));
 }
 

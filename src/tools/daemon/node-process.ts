@@ -44,6 +44,7 @@ import { createKeyspaceFormat } from '../config/keyspace-options.ts';
 import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
 import { mergesOf, type NodeConfig } from '../config/node-config.ts';
 import { findSharedPort } from '../config/process-config.ts';
+import { prepareAbortReport } from './abort-reports.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
 import { listProcessSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
@@ -359,11 +360,11 @@ export class NodeProcess implements LinkedNode {
    * Returns the node's initial topology, which applies unless its data directory has a later one.
    */
   async #initialTopology(disk: Disk) {
-    const { member } = this.#config;
+    const { dataDirectory, member } = this.#config;
     // A join from the directory of a running node could replace that node's addresses.
-    const lock = await disk.lock();
-    const finding = this.#findCluster(disk).finally(() => lock.release());
-    const { topology: stated, clusterUuid } = await finding;
+    await using _lock = await disk.lock();
+    await prepareAbortReport(dataDirectory, this.#log);
+    const { topology: stated, clusterUuid } = await this.#findCluster(disk);
     const placed = await placeFirstTopology(stated, disk);
     const own = placed.members.find(({ name }) => name === member.name) ?? member;
     return { placed, self: own.id, clusterUuid };
