@@ -1,13 +1,12 @@
 // The sweep's cases for search indexes.
 
-import { TERM_BYTES_MAX } from '../../../src/parts/search/words.ts';
 import { constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
 
 const INDEX = 'FT.CREATE @index PREFIX 1 @doc SCHEMA text TEXT';
 /** The last command builds the index, which is no cost of a query. */
 const DOCUMENTS = `each HSET @doc# text %#; ${INDEX}; FT.INFO @index`;
 const TAGGED = DOCUMENTS.replace('text %#', 'tag %#').replace('text TEXT', 'tag TAG');
-/** The first tag stays short in the derived cases. A long tag is truncated, as in Redis. */
+/** The first tag stays short in the derived cases. */
 const TAGGED_TWICE = TAGGED.replace('tag %#', 'tag t#,%#');
 
 export const SEARCH_CASES: readonly SweepCase[] = [
@@ -36,12 +35,9 @@ export const SEARCH_CASES: readonly SweepCase[] = [
     `${DOCUMENTS} | FT.DROP @index => OK`,
     `each HSET @doc# text %# | ${INDEX}; FT.INFO @index => $n`,
   ),
-  ...upTo(
-    TERM_BYTES_MAX,
-    linear(
-      'bytes',
-      `HSET @doc tag $bytes; ${INDEX} tag TAG; FT.INFO @index | FT.TAGVALS @index tag => $bytes`,
-    ),
+  ...linear(
+    'bytes',
+    `HSET @doc tag $bytes; ${INDEX} tag TAG; FT.INFO @index | FT.TAGVALS @index tag => $bytes`,
   ),
   ...upTo(
     1_000,

@@ -11,13 +11,13 @@ import { xxh3 } from '../datatypes/strings/xxh3.ts';
 import type { IndexDefinition } from './definition.ts';
 import { encodeLocation } from './locations.ts';
 import { abbreviate, parseNumber, refuse, SearchError } from './option-reader.ts';
-import type { ScalarField, VectorField } from './schema-field.ts';
+import type { Field, ScalarField, VectorField } from './schema-field.ts';
 import { computeDigest, type Selection, type SourceReader } from './source.ts';
 import { countBlobBytes, decodeVector, joinVectors, type Vector } from './vectors.ts';
-import { detach, normalize, splitWords, TERM_BYTES_MAX } from './words.ts';
+import { detach, normalize, splitWords } from './words.ts';
 
-/** A field that is not SORTABLE is sorted by this many bytes, which each document must keep. */
-export const UNSORTABLE_BYTES_MAX = 128;
+/** The index keeps this many bytes of a field that is not SORTABLE. See cut-values.ts. */
+const UNSORTABLE_BYTES_MAX = 128;
 /** Splitting a shorter text costs less than the rest of an update. */
 const FINGERPRINTED_BYTES_MIN = 512;
 /** Hashing this many bytes takes less than a millisecond. */
@@ -216,5 +216,17 @@ function isSpace(byte: number): boolean {
 function toSortValue({ flags }: ScalarField, value: Value): Value {
   if (typeof value === 'number') return value;
   if (!flags.has('SORTABLE')) return value.slice(0, UNSORTABLE_BYTES_MAX);
-  return flags.has('UNF') ? value.slice(0, TERM_BYTES_MAX) : normalize(value);
+  return normalize(value, flags.has('UNF'));
+}
+
+/** Whether the value that the index sorts by may be only the beginning of the field's value. */
+export function isCut({ flags }: Field, sortValue: Value | undefined): boolean {
+  const isLongest = typeof sortValue === 'string' && sortValue.length === UNSORTABLE_BYTES_MAX;
+  return isLongest && !flags.has('SORTABLE');
+}
+
+/** Throws a SearchError or a JsonError if the document does not suit the field. */
+export function* readFirstValue(field: Field, reader: SourceReader): Steps<Value | undefined> {
+  const selection = yield* reader.select(field);
+  return selection && field.kind !== 'VECTOR' ? readValues(field, selection)[0] : undefined;
 }

@@ -7,23 +7,30 @@ import type { Value } from './analysis.ts';
 
 /** A full block is split in half. */
 const BLOCK_LENGTH_MAX = 512;
+/** V8 hashes a string of 16 KiB or more only by its length, so the blocks find a longer value. */
+const HASHED_BYTES_MAX = 8 * 1024;
 
 export class Dictionary<Entry extends { readonly value: Value }> {
   readonly #entries = new Map<Value, Entry>();
   /** No block is empty. */
   readonly #blocks: Entry[][] = [];
+  #size = 0;
 
   get size(): number {
-    return this.#entries.size;
+    return this.#size;
   }
 
   get(value: Value): Entry | undefined {
-    return this.#entries.get(value);
+    if (isHashed(value)) return this.#entries.get(value);
+    const block = this.#blocks[this.#findBlock(value)] ?? [];
+    const entry = block[findPlace(block, value)];
+    return entry?.value === value ? entry : undefined;
   }
 
   /** The value must be new. */
   add(entry: Entry): void {
-    this.#entries.set(entry.value, entry);
+    if (isHashed(entry.value)) this.#entries.set(entry.value, entry);
+    this.#size += 1;
     const index = Math.min(this.#findBlock(entry.value), this.#blocks.length - 1);
     const block = this.#blocks[index];
     if (block === undefined) {
@@ -39,6 +46,7 @@ export class Dictionary<Entry extends { readonly value: Value }> {
   /** The value must be present. */
   delete(value: Value): void {
     this.#entries.delete(value);
+    this.#size -= 1;
     const index = this.#findBlock(value);
     const block = this.#blocks[index] as Entry[];
     if (block.length === 1) this.#blocks.splice(index, 1);
@@ -73,6 +81,10 @@ export class Dictionary<Entry extends { readonly value: Value }> {
     const blocks = this.#blocks;
     return bisect(blocks.length, (index) => blocks[index]!.at(-1)!.value < value);
   }
+}
+
+function isHashed(value: Value): boolean {
+  return typeof value === 'number' || value.length <= HASHED_BYTES_MAX;
 }
 
 function findPlace(block: readonly { readonly value: Value }[], value: Value): number {

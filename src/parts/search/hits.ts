@@ -2,7 +2,7 @@
 // only for its best matches. The others are counted, and compared by a single value.
 
 import { type Steps, sortInSteps } from '../datatypes/steps.ts';
-import type { Value } from './analysis.ts';
+import { isCut, type Value } from './analysis.ts';
 import type { Document, DocumentStore } from './document-store.ts';
 import { measureProbe } from './matchers.ts';
 import type { NearestNeighbors } from './query.ts';
@@ -24,7 +24,6 @@ const SPARE_NEIGHBORS = 64;
 const NO_DISTANCES: readonly number[] = [];
 
 export interface Hit extends KnownValues {
-  readonly key: string;
   readonly digest: number;
   /** It is 0 if the request neither shows scores nor is ordered by them. */
   readonly score: number;
@@ -51,6 +50,11 @@ export interface BestHits {
   readonly hits: Hit[];
   /** The hits that follow these, from the worst to the best. */
   readonly spares: Hit[];
+  /**
+   * Defined if the order of the hits may depend on the ends of cut values. They then include all
+   * matches that may belong to the page, and so many of them precede the offset.
+   */
+  readonly skipCount?: number;
 }
 
 /** A match, with the value by which it is ranked. */
@@ -143,14 +147,54 @@ class HitFinder {
     );
     yield* partition(best, count, order);
     const worstFirst = yield* sortInSteps(best.splice(count), (one, other) => order(other, one));
+    if (nearest === undefined && best.some(({ value }) => this.#isCut(value))) {
+      return { total, ...(yield* this.#includeTies(best, worstFirst)) };
+    }
     const spares = yield* this.#createHits(worstFirst);
     const hits = yield* this.#createHits(best);
     if (nearest === undefined) return { total, hits, spares };
+    if (hits.some(({ sortValue }) => this.#isCut(sortValue))) {
+      return { total: Math.min(total, count), hits, spares, skipCount: offset };
+    }
     // The offset of KNN applies after SORTBY has ordered the neighbors.
     if (offset > 0) yield* partition(hits, offset, chooseOrder(this.#request));
     const skipped = hits.splice(0, offset);
     this.#memory?.add(-measureHit(this.#request) * skipped.length);
     return { total: Math.min(total, count), hits, spares };
+  }
+
+  #isCut(value: Value | undefined): boolean {
+    const column = this.#request.sortOrder?.column;
+    return column?.kind === 'field' && isCut(column.field, value);
+  }
+
+  /** Adds the matches outside a page whose cut values equal its first value or its last value. */
+  *#includeTies(page: Ranked[], worstFirst: Ranked[]): Steps<Omit<BestHits, 'total'>> {
+    const { offset, sortOrder } = this.#request;
+    const order = orderRanked(this.#matches, this.#chooseDirection());
+    const ranked = yield* sortInSteps(page, order);
+    const first = ranked[0] as Ranked;
+    const last = ranked.at(-1) as Ranked;
+    const mayTieBefore = offset > 0 && this.#isCut(first.value);
+    const tiesAfter = this.#isCut(last.value) && worstFirst.at(-1)?.value === last.value;
+    const hitBytes = measureHit(this.#request);
+    let skipCount = 0;
+    if (mayTieBefore || tiesAfter) {
+      yield* this.#matches.visit({ isScored: false }, (number) => {
+        const match = { number, value: this.#readSortValue(number, sortOrder!.column) };
+        const isBefore = mayTieBefore && match.value === first.value && order(match, first) < 0;
+        const isAfter = tiesAfter && match.value === last.value && order(match, last) > 0;
+        if (!isBefore && !isAfter) return undefined;
+        skipCount += Number(isBefore);
+        this.#memory?.add(hitBytes);
+        ranked.push(match);
+        return undefined;
+      });
+    }
+    const spares = worstFirst.filter(({ value }) => !tiesAfter || value !== last.value);
+    this.#memory?.add(hitBytes * (spares.length - worstFirst.length));
+    const hits = yield* this.#createHits(ranked);
+    return { hits, spares: yield* this.#createHits(spares), skipCount };
   }
 
   /** Returns the nearest matches. The total counts only the matches that were measured. */

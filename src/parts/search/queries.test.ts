@@ -462,3 +462,26 @@ test('a document that has changed since it was indexed is tested again', () => {
   );
   deepEqual(nearest, [{ far: '25' }, { far: '162' }]);
 });
+
+test('long words and tags are compared whole', () => {
+  for (const length of [5_000, 20_000]) {
+    const start = 'Я'.repeat(length);
+    const fixture = new SearchFixture('SCHEMA tag TAG text TEXT');
+    for (const key of ['ab', 'cd'])
+      fixture.put(key, toHash({ tag: start + key, text: start + key }));
+    fixture.reload();
+    const parameter = [DIALECT_2, 'PARAMS 2 p', `${start.toLowerCase()}cd`];
+    for (const query of ['@tag:{$p}', '@text:$p', '@tag:{*cd}', `@tag:{${start}c*}`]) {
+      equal(fixture.find(query, ...parameter), 'cd', query.slice(0, 20));
+    }
+    fixture.delete('cd');
+    equal(fixture.find('@tag:{$p}', ...parameter), '');
+    equal(fixture.index.wordCount, 1);
+  }
+});
+
+test('RETURN shows the key as __key', () => {
+  const json = new SearchFixture('ON JSON SCHEMA $.n AS n NUMERIC', { j: toJson({ n: 1 }) });
+  deepEqual(json.read('*', 'RETURN 4 __key AS id n'), [{ id: 'j', n: '1' }]);
+  deepEqual(createShop().read('@price:[80 80]', 'RETURN 1 __key'), [{ __key: 'a' }]);
+});

@@ -9,13 +9,7 @@ import type { Bound, Clause, Pattern } from './query.ts';
 import type { QueryLexer, QueryToken } from './query-lexer.ts';
 import type { Field, FieldKind, VectorField } from './schema-field.ts';
 import { countBlobBytes, decodeVector, type Vector } from './vectors.ts';
-import {
-  normalize,
-  removeEscapes,
-  removePunctuationEscapes,
-  splitCharacters,
-  TERM_BYTES_MAX,
-} from './words.ts';
+import { normalize, removeEscapes, removePunctuationEscapes, splitCharacters } from './words.ts';
 
 /** Each pattern may have to test all words of the index. */
 export const PATTERNS_MAX = 128;
@@ -56,7 +50,7 @@ export class TermParser {
   resolve(token: QueryToken): string {
     if (!isTerm(token)) this.#lexer.refuseAt(token);
     if (token.kind !== 'parameter') return removeEscapes(token.text);
-    const value = this.#getParameter(token.text).toString('latin1', 0, TERM_BYTES_MAX);
+    const value = this.#getParameter(token.text).toString('latin1', 0, SUBSTITUTED_BYTES_MAX + 1);
     this.#substitutedBytes += value.length;
     if (this.#substitutedBytes <= SUBSTITUTED_BYTES_MAX) return value;
     return refuse(`ERR the parameters add more than ${SUBSTITUTED_BYTES_MAX} bytes to the query.`);

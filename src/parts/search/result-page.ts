@@ -7,6 +7,7 @@ import { assert } from '../../base/assert.ts';
 import { BinaryHeap } from '../../base/lists/binary-heap.ts';
 import type { Steps } from '../datatypes/steps.ts';
 import { analyze } from './analysis.ts';
+import { CutValueSorter, completeSortValue } from './cut-values.ts';
 import type { IndexDefinition } from './definition.ts';
 import { DocumentStore } from './document-store.ts';
 import { chooseOrder, findBestHits, findHits, type Hit, measureHit } from './hits.ts';
@@ -46,6 +47,8 @@ export class ResultPage {
   readonly #spares: Hit[] = [];
   readonly #awaited = new Map<string, Hit>();
   readonly #rows: Row[] = [];
+  /** Defined while the page reads documents to find its order. */
+  #sorter: CutValueSorter | undefined;
   #total = 0;
 
   private constructor(definition: IndexDefinition, request: SearchRequest, memory?: MemoryMeter) {
@@ -64,11 +67,24 @@ export class ResultPage {
     const best = yield* findBestHits(store, request, { ...options, spareCount: SPARE_HITS });
     page.#total = best.total;
     page.#spares.push(...best.spares);
-    for (const hit of best.hits) {
-      page.#hits.add(hit);
-      if (page.#hits.size % STEP_HITS === 0) yield;
-    }
+    const { memory } = options;
+    page.#sorter = yield* CutValueSorter.begin(best, { request, memory, spareCount: SPARE_HITS });
+    yield* page.#sorter === undefined ? page.#addHits(best.hits) : page.#endSorting(page.#sorter);
     return page;
+  }
+
+  *#addHits(hits: readonly Hit[]): Steps<void> {
+    for (const hit of hits) {
+      this.#hits.add(hit);
+      if (this.#hits.size % STEP_HITS === 0) yield;
+    }
+  }
+
+  /** Takes the hits of the sorter, unless it needs further documents. */
+  *#endSorting(sorter: CutValueSorter): Steps<void> {
+    if (!sorter.isComplete) return;
+    this.#sorter = undefined;
+    yield* this.#addHits(yield* sorter.finish());
   }
 
   /** The number of all matches, also outside the page. */
@@ -82,8 +98,14 @@ export class ResultPage {
     return this.#rows.sort(chooseOrder(this.request));
   }
 
+  /** Returns the keys of the results in no particular order. */
+  listKeys(): string[] {
+    return this.#rows.map(({ key }) => key);
+  }
+
   /** Returns the next keys whose documents the page needs, or none if it is complete. */
   wantedKeys(countMax: number): string[] {
+    if (this.#sorter !== undefined) return this.#sorter.wantedKeys(countMax);
     const keys: string[] = [];
     const hitBytes = measureHit(this.request);
     while (keys.length < countMax && this.#rows.length + this.#awaited.size < this.request.limit) {
@@ -98,9 +120,14 @@ export class ResultPage {
 
   /** Takes the whole document of a wanted key, or undefined if the key does not exist. */
   *accept(key: string, source: Source | undefined): Steps<void> {
+    const reader = source?.type === this.#definition.keyType ? new SourceReader(source) : undefined;
+    const sorter = this.#sorter;
+    if (sorter !== undefined) {
+      yield* sorter.accept(key, reader);
+      return yield* this.#endSorting(sorter);
+    }
     const indexed = this.#awaited.get(key);
     assert(indexed !== undefined, 'a page accepts only the keys that it wants');
-    const reader = source?.type === this.#definition.keyType ? new SourceReader(source) : undefined;
     const hit = reader && (yield* this.#confirm(indexed, reader));
     if (reader === undefined || hit === undefined) {
       this.#admitSpare();
@@ -116,6 +143,7 @@ export class ResultPage {
    * these values at some moment since the query has arrived.
    */
   *acceptAsIndexed(keys: readonly string[]): Steps<string[]> {
+    if (this.#sorter !== undefined) return [...keys];
     const unread: string[] = [];
     for (const key of keys) {
       const hit = this.#awaited.get(key);
@@ -156,7 +184,9 @@ export class ResultPage {
   *#confirm(indexed: Hit, reader: SourceReader): Steps<Hit | undefined> {
     if (computeDigest(this.#definition, reader.source) === indexed.digest) return indexed;
     const hit = yield* retestDocument(this.#definition, this.request, { key: indexed.key, reader });
-    return hit && { ...hit, score: indexed.score, explanation: indexed.explanation };
+    if (hit === undefined) return undefined;
+    const whole = yield* completeSortValue(this.request, hit, reader);
+    return { ...whole, score: indexed.score, explanation: indexed.explanation };
   }
 
   #addRow(row: Row): void {

@@ -5,16 +5,17 @@ import { asBuffer } from '../../base/bytes.ts';
 import { printInSteps } from '../datatypes/json/printer.ts';
 import { type Json, JsonError } from '../datatypes/json/value.ts';
 import type { Steps } from '../datatypes/steps.ts';
-import { UNSORTABLE_BYTES_MAX, type Value } from './analysis.ts';
+import { isCut, type Value } from './analysis.ts';
 import type { Document, DocumentStore } from './document-store.ts';
 import { parseNumber, refuse } from './option-reader.ts';
 import type { Field } from './schema-field.ts';
 import type { Column, SearchRequest } from './search-request.ts';
 import type { SourceReader } from './source.ts';
-import { TERM_BYTES_MAX } from './words.ts';
 
 /** From this dialect on, a JSON value is the array of all matches of its path. */
 export const MULTI_VALUE_DIALECT = 3;
+/** The name under which a result shows its key. */
+export const KEY_NAME = '__key';
 const DISTANCE_DIGITS = 12;
 
 /** A name as a byte string, and its value. */
@@ -22,6 +23,7 @@ export type NamedValue = readonly [string, Buffer];
 
 /** What the index knows of a result. */
 export interface KnownValues {
+  readonly key: string;
   /** One distance for each probe of the request. */
   readonly distances: readonly (number | undefined)[];
   /** The value of each field among the columns. Undefined if the document must be read. */
@@ -55,7 +57,7 @@ export function* listValues(
     const value =
       column.kind === 'distance'
         ? formatDistance(hit.distances[column.probe])
-        : yield* readColumn(access, column, isMultiValue);
+        : ((yield* readColumn(access, column, isMultiValue)) ?? formatKey(column, hit));
     if (value !== undefined) values.set(column.name, value);
     bytes += value?.length ?? 0;
     checkBytes(bytes);
@@ -107,9 +109,8 @@ export function readIndexedValues(
 }
 
 /** Whether the text by which a field is sorted is neither cut nor normalized. */
-export function isWholeText({ flags }: Field, sortValue: string): boolean {
-  if (!flags.has('SORTABLE')) return sortValue.length < UNSORTABLE_BYTES_MAX;
-  return flags.has('UNF') && sortValue.length < TERM_BYTES_MAX;
+export function isWholeText(field: Field, sortValue: string): boolean {
+  return field.flags.has('SORTABLE') ? field.flags.has('UNF') : !isCut(field, sortValue);
 }
 
 /** Like listValues(), without the document. Returns undefined if the document must be read. */
@@ -133,6 +134,12 @@ export function listIndexedValues(
 function formatIndexedValue(value: Value | undefined): Buffer | undefined {
   if (value === undefined) return undefined;
   return Buffer.from(typeof value === 'number' ? formatNumber(value) : value, 'latin1');
+}
+
+/** As in Redis, a hash with a field of this name shows that field instead. */
+function formatKey(column: Column, { key }: KnownValues): Buffer | undefined {
+  const isKey = column.kind === 'unindexed' && column.location.identifier === KEY_NAME;
+  return isKey ? Buffer.from(key, 'latin1') : undefined;
 }
 
 function formatDistance(distance: number | undefined): Buffer | undefined {

@@ -9,8 +9,9 @@
 //
 // Counts, lengths and the codes of values are varints. A vector is the bytes of its typed array.
 //
-// Format 1 has no inexact fields, and its words, sort values and paths followed other rules. It is
-// read only where the rules give the same result.
+// Format 1 has no inexact fields, and its words, sort values and paths followed other rules.
+// Formats 1 and 2 cut words, tags and sort values after 4,096 bytes. They are read only where the
+// rules give the same result.
 
 import { encodeUtf8 } from '../../base/byte-text.ts';
 import { ByteReader, ByteWriter, badBytes, NO_BYTES, readMany } from '../../base/bytes.ts';
@@ -21,7 +22,9 @@ import type { Field } from './schema-field.ts';
 import { allocateVector, type Vector } from './vectors.ts';
 
 /** A change of the rules for words must change it too, so that indexes are built again. */
-const FORMAT = 2;
+const FORMAT = 3;
+/** A shorter value of an earlier format was not cut: folding shrinks a letter to a third at most. */
+const UNCUT_BYTES_MAX = Math.floor(4_096 / 3);
 const FINAL_SIGMA = encodeUtf8('ς');
 /** Encoding a chunk of this size takes a few milliseconds. */
 const CHUNK_BYTES = 128 * 1024;
@@ -100,7 +103,7 @@ class ChunkWriter {
 export function* decodeChunk(definition: IndexDefinition, chunk: Buffer): Generator<SavedDocument> {
   const reader = new ByteReader(chunk);
   const format = reader.u8();
-  if (format !== FORMAT && format !== 1) {
+  if (format < 1 || format > FORMAT) {
     throw badBytes(`a saved index has the unknown format ${format}`);
   }
   const jsonFields = definition.keyType === 'json' ? [...definition.fields.keys()] : [];
@@ -124,8 +127,11 @@ export function* decodeChunk(definition: IndexDefinition, chunk: Buffer): Genera
     const contents = { tokens, sortValues, vectors, fingerprints: [], inexactFields };
     yield { key, expiresAtMs, analysis: { ...contents, score, digest } };
   }
-  if (format === 1 && isOutdated(definition, known)) {
-    throw badBytes('a saved index of format 1 has values that are indexed differently today');
+  const mayBeCut = (value: Value) => typeof value === 'string' && value.length >= UNCUT_BYTES_MAX;
+  if ((format < 3 && known.some(mayBeCut)) || (format === 1 && isOutdated(definition, known))) {
+    throw badBytes(
+      `a saved index of format ${format} has values that are indexed differently today`,
+    );
   }
 }
 

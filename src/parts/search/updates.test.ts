@@ -95,3 +95,16 @@ test('a saved index of format 1 is loaded, unless its values would be indexed di
   equal(load(current!).search('cat @n:[7 7] @v:[VECTOR_RANGE 0 $v]', ...options).total, 1);
   for (const definition of outdated) throws(() => load(definition), /indexed differently/);
 });
+
+test('a saved index of format 2 is loaded, unless it may have a value that was cut', () => {
+  const load = (tag: string) => {
+    const fixture = new SearchFixture('SCHEMA t TAG', { a: toHash({ t: tag }) });
+    const [chunk] = fixture.index.save();
+    const loaded = new SearchFixture('SCHEMA t TAG');
+    // The formats 2 and 3 have the same layout.
+    finish(loaded.index.load(Buffer.from(chunk!).fill(2, 0, 1)));
+    return loaded;
+  };
+  equal(load('cat').find('@t:{cat}', 'NOCONTENT'), 'a');
+  throws(() => load('x'.repeat(4_096)), /indexed differently/);
+});

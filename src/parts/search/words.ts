@@ -14,8 +14,6 @@ export const DEFAULT_STOP_WORDS: ReadonlySet<string> = new Set(
   ).split(' '),
 );
 
-/** Words and tags are compared by this many bytes. V8 would hash much longer strings poorly. */
-export const TERM_BYTES_MAX = 4_096;
 /** Longer words are not English. */
 const STEMMED_BYTES_MAX = 64;
 const BACKSLASH = 0x5c;
@@ -69,8 +67,7 @@ export function splitCharacters(text: string): ArrayLike<string> {
 
 /** Returns the indexed form of a word or a tag. */
 export function normalize(text: string, isCaseSensitive = false): string {
-  const start = text.slice(0, TERM_BYTES_MAX);
-  return isCaseSensitive ? start : foldCase(start);
+  return isCaseSensitive ? text : foldCase(text);
 }
 
 /** Yields the normalized words of a text, including its stop words. */
@@ -81,7 +78,7 @@ export function* splitWords(text: string): Generator<string, void, void> {
     const end = findWordEnd(text, plainEnd);
     if (end > at) {
       const word = text.slice(at, end);
-      yield end === plainEnd && end - at <= TERM_BYTES_MAX ? word : normalize(removeEscapes(word));
+      yield end === plainEnd ? word : normalize(removeEscapes(word));
     }
     at = end;
   }

@@ -91,14 +91,14 @@ test('a query is not refused while it waits for an earlier query of its connecti
   deepEqual(memory.counters, { waits: 1, refusals: 0 });
 });
 
-test('cursors have a quarter of the budget, and never stop the query with the turn', () => {
+test('cursors have a share of the budget, and never stop the query with the turn', () => {
   const { budget, memory, reserve } = setUp();
-  deepEqual([memory.takeForCursor(64 * MIB), memory.takeForCursor(1)], [true, false]);
+  deepEqual([memory.takeForCursor(80 * MIB), memory.takeForCursor(1)], [true, false]);
   const result = reserve(BUDGET_BYTES);
   equal(result.hasRoom, true);
   result.release();
   result.add(MIB);
-  memory.takeForCursor(-64 * MIB);
+  memory.takeForCursor(-80 * MIB);
   deepEqual([budget.bytes, memory.bytes], [0, 0]);
 });
 

@@ -22,7 +22,7 @@ import { RecentRefusal } from './recent-refusal.ts';
 
 /** The fractions of the budget for the queries without the turn, and for open cursors. */
 const COMMON_SHARE = 1 / 8;
-const CURSORS_SHARE = 1 / 4;
+const CURSORS_SHARE = 5 / 16;
 /** While other replies take no more than this fraction, the query with the turn never waits. */
 const LEAVING_SHARE_MIN = 1 / 8;
 /** A result of this size never waits, like a small pipeline. */
@@ -129,9 +129,8 @@ export class ResultMemory {
     return CURSORS_SHARE * this.#budget.bytesMax;
   }
 
-  /** The used fraction of the room for cursors. */
-  get cursorShare(): number {
-    return this.#cursorBytes / this.cursorBytesMax;
+  get freeCursorBytes(): number {
+    return this.cursorBytesMax - this.#cursorBytes;
   }
 
   /** Call it when a query starts, so that the queries of a connection are known in their order. */

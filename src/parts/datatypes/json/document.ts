@@ -3,7 +3,7 @@
 
 import type { Steps } from '../steps.ts';
 import { PathBudget } from './path-budget.ts';
-import type { JsonPath, Segment } from './path-parser.ts';
+import { isSingular, type JsonPath, type Segment } from './path-parser.ts';
 import { type Match, selectInSteps } from './path-select.ts';
 import {
   type Container,
@@ -175,12 +175,6 @@ export class JsonDocument {
     }
     return groups;
   }
-}
-
-/** Whether a segment selects at most one value. */
-function isSingular({ isDescendant, selectors }: Segment): boolean {
-  const kind = selectors[0]?.kind;
-  return !isDescendant && selectors.length === 1 && (kind === 'name' || kind === 'index');
 }
 
 function setChild(container: Container, key: Match['key'], value: Json): void {

@@ -51,6 +51,12 @@ export type Term =
   | { readonly kind: 'query'; readonly isRelative: boolean; readonly segments: readonly Segment[] }
   | { readonly kind: 'length' | 'count' | 'value'; readonly argument: Term };
 
+/** Whether a segment selects at most one value. */
+export function isSingular({ isDescendant, selectors }: Segment): boolean {
+  const kind = selectors[0]?.kind;
+  return !isDescendant && selectors.length === 1 && (kind === 'name' || kind === 'index');
+}
+
 /** Far above the paths that programs build, and parsed within a few milliseconds. */
 export const PATH_LENGTH_MAX = 64 * 1024;
 /** The most filters, parentheses, functions and literals that may enclose each other. */

@@ -228,10 +228,12 @@ function readSort(outer: OptionReader, steps: Step[]): void {
     });
   }
   if (sortKeys.length > SORT_KEYS_MAX) refuse(`Cannot sort by more than ${SORT_KEYS_MAX} fields`);
+  if (outer.skip('MAX')) count = outer.readCount('MAX');
+  // Libraries send `SORTBY 0` for an empty list, which must not limit the rows.
+  if (sortKeys.length === 0 && !count) return;
   const earlier = findArrangement(steps);
   const step = earlier?.sortKeys.length === 0 ? earlier : addArrangement(steps);
   step.sortKeys = sortKeys;
-  if (outer.skip('MAX')) count = outer.readCount('MAX');
   if (count !== undefined) step.count = count || SORTED_ROWS;
 }
 

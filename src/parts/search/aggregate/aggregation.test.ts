@@ -297,13 +297,42 @@ test('FT.TAGVALS lists the tags of the visible documents', () => {
   throws(() => findTagField(shop.index.definition, 'other'), /No such field/);
 });
 
-test('FT.TAGVALS lists the first 4,096 bytes of a longer tag, as Redis does', () => {
+test('FT.TAGVALS lists long tags whole', () => {
   const shop = createShop();
   const start = 'x'.repeat(4_096);
   shop.put('long', toHash({ kind: `${start}1,${start}2` }));
   const field = findTagField(shop.index.definition, 'kind');
   const { tags } = finish(shop.index.listTags(field, { nowMs: 0, memory: { add() {} } }));
-  deepEqual(tags, ['city', 'light', 'road', start]);
+  deepEqual(tags, ['city', 'light', 'road', `${start}1`, `${start}2`]);
+});
+
+test('SORTBY without keys keeps all rows, unless it has MAX', () => {
+  const fixture = createLargeIndex(30);
+  const counts = {
+    'SORTBY 0': 30,
+    'SORTBY 0 MAX 0': 30,
+    'SORTBY 0 MAX 12': 12,
+    'SORTBY 2 MAX 5': 5,
+  };
+  for (const [steps, count] of Object.entries(counts)) {
+    equal(aggregate(fixture, '*', steps).length, count, steps);
+  }
+  equal(aggregate(fixture, '* SORTBY 0 LIMIT 5 20').length, 20);
+});
+
+test('dialect 3 shows all values of a sortable field that has several', () => {
+  const schema = '$.a AS a TAG SORTABLE $.a[*] AS each TAG SORTABLE $.n AS n NUMERIC SORTABLE';
+  const fixture = new SearchFixture(`ON JSON SCHEMA ${schema}`, {
+    many: toJson({ a: ['x', 'y'], n: [2, 1] }),
+    one: toJson({ a: 'z', n: 3 }),
+  });
+  const listGroups = (name: string, dialect: number) => {
+    return aggregate(fixture, `* GROUPBY 1 @${name} DIALECT`, dialect).map((row) => row[name]);
+  };
+  deepEqual(listGroups('a', 3), ['[["x","y"]]', 'z']);
+  deepEqual(listGroups('each', 3), ['["x","y"]', null]);
+  deepEqual(listGroups('n', 3), ['[[2,1]]', '3']);
+  deepEqual(listGroups('a', 2), ['x', 'z']);
 });
 
 test('a time may be written as redis-py writes a float', () => {

@@ -7,7 +7,8 @@
 // the stages ask for. It must call close() if it does not take all rows.
 
 import { RandomIndexes } from '../../datatypes/random-indexes.ts';
-import type { Steps } from '../../datatypes/steps.ts';
+import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import { coversKey } from '../definition.ts';
 import type { DocumentStore } from '../document-store.ts';
 import type { MemoryMeter } from '../result-page.ts';
 import type { Visibility } from '../selection/matches.ts';
@@ -19,7 +20,8 @@ import type { Plan, Stage } from './plan.ts';
 import { RowLoader } from './row-loader.ts';
 import { type Printed, RowPrinter } from './row-printer.ts';
 import { type DocumentRequest, Row, type RowStream, type StageContext } from './rows.ts';
-import { computeRows, skipRows, sortRows, takeRows } from './stages.ts';
+import { collectRows, computeRows, skipRows, sortRows, takeRows } from './stages.ts';
+import { type Cell, isList } from './values.ts';
 
 const KEY_REFERENCE_BYTES = 16;
 const TOO_COSTLY =
@@ -33,6 +35,8 @@ export interface AggregationOptions extends Visibility {
 /** The rows of one reply. It is full when it has `rowsMax` rows, or no room for the next row. */
 export class RowBatch {
   readonly rows: (readonly Printed[])[] = [];
+  /** The keys of the rows, or the keys that their groups show. */
+  readonly keys: string[] = [];
   bytes = 0;
   readonly rowsMax: number;
   readonly bytesMax: number;
@@ -49,6 +53,9 @@ export class Aggregation {
   readonly matchedKeys: string[] | undefined;
   readonly #context: StageContext;
   readonly #stream: RowStream;
+  readonly #usesKeys: boolean;
+  /** Whether rows can leave before the last FILTER has seen all rows. */
+  readonly #isFiltering: boolean;
   /** The meter of the command that is taking rows. */
   #memory: MemoryMeter | undefined;
   #bytes = 0;
@@ -62,6 +69,7 @@ export class Aggregation {
     const showsHashes = hashSlot !== undefined;
     const loader = new RowLoader({ definition, inputs, width, dialect, showsHashes });
     this.plan = plan;
+    this.#usesKeys = inputs.some(({ origin }) => origin.kind === 'key');
     this.matchedKeys = options.mayRead && [];
     this.#context = {
       meter: new WorkMeter(TOO_COSTLY),
@@ -72,7 +80,17 @@ export class Aggregation {
     };
     const onMatch = this.#recordMatch.bind(this);
     let stream = scanMatches(store, { ...options, plan, loader, onMatch }, this.#context);
-    for (const stage of plan.stages) stream = this.#connect(stream, stage, loader);
+    const last = plan.stages.findLast((stage) => {
+      return stage.kind === 'compute' ? stage.slot === undefined : /sort|group/.test(stage.kind);
+    });
+    const lastFilter = last?.kind === 'compute' ? last : undefined;
+    // With WITHCOUNT, the first batch of a cursor has the total.
+    const isCollected = request.isCounted && request.cursor !== undefined;
+    for (const stage of plan.stages) {
+      stream = this.#connect(stream, stage, loader);
+      if (isCollected && stage === lastFilter) stream = collectRows(stream, this.#context);
+    }
+    this.#isFiltering = lastFilter !== undefined && !isCollected;
     this.#stream = stream;
   }
 
@@ -92,10 +110,7 @@ export class Aggregation {
    */
   get total(): number | undefined {
     const { isCutShort, total } = this.#context;
-    const last = this.plan.stages.findLast((stage) => {
-      return stage.kind === 'compute' ? stage.slot === undefined : /sort|group/.test(stage.kind);
-    });
-    return last?.kind === 'compute' && (isCutShort || !this.#isDone) ? undefined : total;
+    return this.#isFiltering && (isCutShort || !this.#isDone) ? undefined : total;
   }
 
   /**
@@ -171,6 +186,19 @@ export class Aggregation {
     }
     batch.rows.push(printed);
     batch.bytes += printer.bytes;
+    if (row.key !== '') batch.keys.push(row.key);
+    else if (this.#usesKeys) yield* this.#findKeys(row.cells, batch);
     return true;
+  }
+
+  /** A group shows keys if it is grouped by `@__key`, or has a reducer such as TOLIST of them. */
+  *#findKeys(cells: readonly Cell[], batch: RowBatch): Steps<void> {
+    for (const [at, cell] of cells.entries()) {
+      if (isList(cell)) yield* this.#findKeys(cell, batch);
+      else if (typeof cell === 'string' && coversKey(this.plan.definition, cell)) {
+        batch.keys.push(cell);
+      }
+      if (at % STEP_ELEMENTS === STEP_ELEMENTS - 1) yield;
+    }
   }
 }

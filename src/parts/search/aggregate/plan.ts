@@ -8,6 +8,7 @@
 
 import type { IndexDefinition } from '../definition.ts';
 import { abbreviate, refuse } from '../option-reader.ts';
+import { KEY_NAME } from '../result-values.ts';
 import { parseFieldPath } from '../schema-field.ts';
 import type { AggregateRequest, Arrangement, Loaded, Step } from './aggregate-request.ts';
 import { compileExpression, type Evaluator } from './evaluator.ts';
@@ -18,7 +19,6 @@ import { type Input, isAlwaysHeld, type Origin } from './row-loader.ts';
 export const PROPERTIES_MAX = 2_048;
 /** If more documents than this stop matching while a sorted page is read, the page is not full. */
 const SPARE_ROWS = 64;
-const KEY_NAME = '__key';
 const SCORE_NAME = '__score';
 
 /** APPLY writes its result into a slot, and FILTER has none. */
@@ -80,7 +80,7 @@ interface BoundStep {
 
 export function planAggregation(definition: IndexDefinition, request: AggregateRequest): Plan {
   const documents = new Scope(definition);
-  const { hasScores, probes } = request.search;
+  const { dialect, hasScores, probes } = request.search;
   for (const [probe, { distanceName = '' }] of probes.entries()) {
     documents.define(distanceName, { kind: 'distance', probe });
   }
@@ -103,7 +103,7 @@ export function planAggregation(definition: IndexDefinition, request: AggregateR
   const uses = groupAt < 0 ? [...steps, { slots: shown }] : steps.slice(0, groupAt + 1);
   const used = new Set(uses.flatMap(({ slots }) => slots));
   const inputs = documents.inputs.filter(({ slot }) => used.has(slot));
-  const unheld = inputs.filter(({ origin }) => !isAlwaysHeld(definition, origin));
+  const unheld = inputs.filter(({ origin }) => !isAlwaysHeld(definition, origin, dialect));
   const builder = new StageBuilder(request, new Set(unheld.map(({ slot }) => slot)));
   for (const [at, { stage }] of steps.entries()) {
     builder.read(uses[at]?.slots ?? []);

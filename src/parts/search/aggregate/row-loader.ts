@@ -5,6 +5,7 @@
 
 import { encodeUtf8 } from '../../../base/byte-text.ts';
 import { asBuffer } from '../../../base/bytes.ts';
+import { isSingular } from '../../datatypes/json/path-parser.ts';
 import { printInSteps } from '../../datatypes/json/printer.ts';
 import { isContainer, type Json, JsonError } from '../../datatypes/json/value.ts';
 import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
@@ -16,11 +17,8 @@ import type { MemoryMeter } from '../result-page.ts';
 import { isWholeText, MULTI_VALUE_DIALECT } from '../result-values.ts';
 import type { Field, Location } from '../schema-field.ts';
 import type { SourceReader } from '../source.ts';
-import { foldCase, TERM_BYTES_MAX } from '../words.ts';
+import { foldCase } from '../words.ts';
 import { type Cell, FormattedValue, type Scalar, UNREAD } from './values.ts';
-
-/** A shorter normalized value was not cut, because folding shrinks a letter to a third at most. */
-const NORMALIZED_BYTES_MAX = Math.floor(TERM_BYTES_MAX / 3);
 
 export type Origin =
   | { readonly kind: 'key' | 'score' | 'document' }
@@ -43,9 +41,10 @@ interface LoaderSettings {
   readonly showsHashes: boolean;
 }
 
-export function isAlwaysHeld({ keyType }: IndexDefinition, origin: Origin): boolean {
+export function isAlwaysHeld({ keyType }: IndexDefinition, origin: Origin, dialect: number) {
   if (!('field' in origin)) return origin.kind !== 'document' && origin.kind !== 'unindexed';
-  return origin.field.kind === 'NUMERIC' && (keyType === 'hash' || origin.kind === 'sort-value');
+  const isFirstValue = origin.kind === 'sort-value' && dialect < MULTI_VALUE_DIALECT;
+  return origin.field.kind === 'NUMERIC' && (keyType === 'hash' || isFirstValue);
 }
 
 export class RowLoader {
@@ -76,12 +75,11 @@ export class RowLoader {
   }
 
   #isExact({ kind, field }: Extract<Origin, { field: Field }>, document: Document, value: Cell) {
-    const { flags, ordinal } = field;
-    if (kind === 'field' && document.inexactFields.includes(ordinal)) return false;
+    if (kind === 'sort-value' && !this.#isMultiValue) return true;
+    if (document.inexactFields.includes(field.ordinal)) return false;
     if (value === undefined) return true;
-    if (kind === 'field' && this.#isMultiValue) return false;
-    if (typeof value !== 'string' || isWholeText(field, value)) return true;
-    return kind === 'sort-value' && flags.has('SORTABLE') && value.length < NORMALIZED_BYTES_MAX;
+    if (this.#isMultiValue) return kind === 'sort-value' && field.path!.segments.every(isSingular);
+    return typeof value !== 'string' || isWholeText(field, value);
   }
 
   /** Replaces the distances, after the document has changed. */
@@ -138,10 +136,15 @@ export class RowLoader {
     const selection = yield* reader.select('field' in origin ? origin.field : origin.location);
     if (selection === undefined) return undefined;
     if (Buffer.isBuffer(selection)) return this.#convertText(origin, selection.toString('latin1'));
-    if (origin.kind === 'sort-value') return toSortValue(selection);
     const [first] = selection as [Json];
+    // As in Redis, the sort value of a single text or number is never shown as an array.
+    const showsAll = this.#isMultiValue && (selection.length > 1 || Array.isArray(first));
+    if (origin.kind === 'sort-value' && !showsAll) return toSortValue(selection);
     if (!this.#isMultiValue) return yield* convertJson(first, checkBytes);
-    const value = yield* convertJson(Array.isArray(first) ? (first[0] ?? null) : first, checkBytes);
+    const value =
+      origin.kind === 'sort-value'
+        ? (toSortValue(selection) ?? null)
+        : yield* convertJson(Array.isArray(first) ? (first[0] ?? null) : first, checkBytes);
     const text = yield* printInSteps([...selection], { checkBytes });
     return new FormattedValue(value, text.toString('latin1'));
   }

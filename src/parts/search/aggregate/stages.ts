@@ -47,6 +47,19 @@ export function* takeRows(
   }
 }
 
+/** Takes all rows before it passes on any, so that their number is known. */
+export function* collectRows(input: RowStream, context: StageContext): RowStream {
+  const rows: Row[] = [];
+  for (const item of input) {
+    if (!(item instanceof Row)) yield item;
+    else {
+      context.memory.add(item.measure());
+      rows.push(item);
+    }
+  }
+  yield* releaseRows(rows.reverse(), context);
+}
+
 /** Keeps only the rows that it passes on. */
 export function* sortRows(input: RowStream, stage: Sorting, context: StageContext): RowStream {
   const { meter, memory } = context;
@@ -65,6 +78,11 @@ export function* sortRows(input: RowStream, stage: Sorting, context: StageContex
     rows.push(worstFirst.takeFirst() as Row);
     if (meter.isStepOver()) yield;
   }
+  yield* releaseRows(rows, context);
+}
+
+/** Passes on the rows from the last to the first. */
+function* releaseRows(rows: Row[], { meter, memory }: StageContext): RowStream {
   for (let row = rows.pop(); row !== undefined; row = rows.pop()) {
     memory.add(-row.measure());
     yield row;

@@ -122,7 +122,7 @@ test('a node lists cursors that are near their number, until they expire', async
   const listKinds = () => findServerConditions('n1', info).map(({ kind }) => kind);
   const open = 'FT.AGGREGATE docs * WITHCURSOR COUNT 1 MAXIDLE 60000'.split(' ');
   await scenario.sendAll('n1', Array(CURSORS_MAX).fill(open));
-  match(await scenario.errorOf('n1', ...open), /open cursors, which is its limit/);
+  match(await scenario.errorOf('n1', ...open), /open cursors of this index/);
   deepEqual(listKinds(), ['result-limit']);
   await world.runFor(61_000);
   deepEqual(listKinds(), []);

@@ -100,12 +100,97 @@ test('a cursor ends with DEL, MAXIDLE, its index or its node', async () => {
   match(String(await send('n2', `FT.CURSOR READ docs ${lost}`)), /^Cursor not found/);
 });
 
-test('the cursors of a node are limited, and idle cursors make room', async () => {
-  const { world, send, openCursor } = await begin();
+test('cursors are limited for each user and index, and idle cursors make room', async () => {
+  const { world, send, openCursor, setRules } = await begin();
+  await setRules('~*');
+  await send('n1', CREATE.with(1, 'other').join(' '));
   await openCursor(...Array<string>(CURSORS_MAX).fill(`${CURSOR} MAXIDLE 5000`));
   match(String(await send('n1', CURSOR)), /1024 open cursors.*FT.CURSOR DEL/);
+  await openCursor(CURSOR.replace('docs', 'other'));
+  await openCursor('AUTH ann any', CURSOR);
   await world.runFor(5_000);
   await openCursor(CURSOR);
+});
+
+test('a user that fills its memory for cursors leaves some to other indexes and users', async () => {
+  const limits = { repliesBytesMax: 2 * 1024 * 1024 };
+  const { send, openCursor, setRules } = await begin({ server: { limits } });
+  await setRules('~*');
+  for (const name of ['first', 'second']) {
+    const cursor = CURSOR.replace('docs', name);
+    await openCursor(CREATE.with(1, name).join(' '), cursor);
+    match(String(await send('n1', ...Array(100).fill(cursor))), /more than their share/);
+  }
+  match(String(await send('n1', CURSOR)), /more than their share/);
+  await openCursor('AUTH ann any', CURSOR);
+  await send('n2', 'FT.DROPINDEX first');
+  await openCursor(...Array<string>(40).fill(CURSOR));
+});
+
+test('a cursor does not pass to a later index or user with the same name', async () => {
+  const { send, openCursor, setRules } = await begin();
+  const altered = await openCursor(CURSOR);
+  await send('n2', 'FT.ALTER docs SCHEMA ADD shape TAG');
+  deepEqual(await send('n2', `FT.CURSOR READ docs ${altered}`), [[1, ['__key', 'doc:2']], altered]);
+  const dropped = await openCursor(CURSOR);
+  await send('n2', 'FT.DROPINDEX docs', `${CREATE.join(' ')} shape TAG`);
+  match(String(await send('n2', `FT.CURSOR READ docs ${dropped}`)), /index was dropped/);
+  await setRules('~*');
+  const orphaned = await openCursor('AUTH ann any', CURSOR);
+  await send('n2', 'ACL DELUSER ann');
+  await setRules('~*');
+  const read = `FT.CURSOR READ docs ${orphaned}`;
+  match(String(await send('n2', 'AUTH ann any', read)), /^Cursor not found/);
+  match(String(await send('n1', 'FT.INFO docs')), /global_total,0/);
+});
+
+test('with WITHCOUNT, each batch of a cursor has the total', async () => {
+  const { fill, send } = await begin();
+  await fill(30);
+  for (const [steps, total] of [
+    ['LOAD 1 size', 32],
+    ['LOAD 1 size FILTER @size>9', 20],
+    ['GROUPBY 1 @size FILTER @size>9 LIMIT 0 15', 20],
+  ] as const) {
+    const open = `FT.AGGREGATE docs * WITHCOUNT ${steps} WITHCURSOR COUNT 4`;
+    const [first, id] = (await send('n1', open)) as [unknown[], number];
+    const [second] = (await send('n2', `FT.CURSOR READ docs ${id}`)) as [unknown[]];
+    deepEqual([first[0], first.length, second[0], second.length], [total, 5, total, 5], steps);
+  }
+});
+
+test('the keys that a query returns count as used, and other matches do not', async () => {
+  const { world, send, openCursor } = await begin();
+  const red = 'docs @color:{red}';
+  const listUsed = async (...lines: string[]) => {
+    await send('n1', ...lines);
+    await world.runFor(1_500);
+    const keys = ['doc:1', 'doc:2'];
+    const idle = [
+      await send('n2', 'OBJECT IDLETIME doc:1'),
+      await send('n2', 'OBJECT IDLETIME doc:2'),
+    ];
+    await world.runFor(3_000);
+    return keys.filter((_, at) => (idle[at] as number) < 3);
+  };
+  await listUsed('CONFIG SET maxmemory-policy allkeys-lru');
+  for (const query of [
+    `FT.SEARCH ${red}`,
+    'FT.SEARCH docs * SORTBY size LIMIT 0 1 NOCONTENT',
+    `FT.AGGREGATE ${red} LOAD 1 size`,
+    `FT.AGGREGATE ${red} GROUPBY 0 REDUCE TOLIST 1 @__key`,
+  ]) {
+    deepEqual(await listUsed(query), ['doc:1'], query);
+    deepEqual(await listUsed('CLIENT NO-TOUCH ON', query), [], query);
+  }
+  const id = await openCursor(CURSOR);
+  await world.runFor(3_000);
+  deepEqual(await listUsed(`FT.CURSOR READ docs ${id}`), ['doc:2']);
+  deepEqual(await listUsed(FACETS, 'FT.SEARCH docs * LIMIT 0 0'), []);
+  await send('n1', 'CONFIG SET maxmemory-policy allkeys-lfu');
+  await listUsed(...Array<string>(50).fill(`FT.SEARCH ${red}`));
+  const frequency = async (key: string) => Number(await send('n2', `OBJECT FREQ ${key}`));
+  ok((await frequency('doc:1')) > (await frequency('doc:2')));
 });
 
 test('the memory of cursors is limited, and FT.INFO counts them', async () => {
@@ -119,7 +204,7 @@ test('the memory of cursors is limited, and FT.INFO counts them', async () => {
   await send('n1', 'FT.CREATE other PREFIX 1 other: SCHEMA size NUMERIC');
   const first = await openCursor(CURSOR);
   await openCursor(CURSOR);
-  match(String(await send('n1', CURSOR)), /would take more than 524288 bytes.*FT.CURSOR DEL/);
+  match(String(await send('n1', CURSOR)), /share of the 655360 bytes.*FT.CURSOR DEL/);
   const ofNode = 'global_idle 2 global_total 2 index_capacity 1024';
   equal(await countCursors('docs'), `${ofNode} index_total 2`);
   equal(await countCursors('other'), `${ofNode} index_total 0`);

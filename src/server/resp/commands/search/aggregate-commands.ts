@@ -25,6 +25,7 @@ import {
 } from '../../../../redis/commands/search/aggregate-replies.ts';
 import { AggregationRights } from '../../../../redis/commands/search/aggregation-rights.ts';
 import { findReadableKeys } from '../../../../redis/commands/search/index-rights.ts';
+import { prepareKeyUses } from '../../../../redis/commands/search/key-uses.ts';
 import type { RowTraits } from '../../../../redis/commands/traits.ts';
 import type { ClientCall, ServerRow } from '../../../../redis/server-state/client-call.ts';
 import type { CursorOwner } from '../../../../redis/server-state/open-cursors.ts';
@@ -114,7 +115,12 @@ async function aggregate(call: ClientCall, query: RunningQuery): Promise<Reply> 
     mayRead: rights.mayRead,
     seed: call.server.random.u32(),
   });
-  const source = { aggregation, rights, open: async () => opened };
+  const source = {
+    aggregation,
+    rights,
+    recordUses: prepareKeyUses(call),
+    open: async () => opened,
+  };
   if (plan.request.cursor !== undefined) {
     const planBytes = PLAN_BYTES + PLAN_BYTES_PER_BYTE * bytesOf(call.args);
     const result = await openCursor(call, query, { ...source, ...plan.request.cursor, planBytes });

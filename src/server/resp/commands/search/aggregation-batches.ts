@@ -2,7 +2,7 @@
 // matches of the moment at which it was opened, and reads their documents as its client asks for
 // them. It holds neither the index nor a snapshot.
 
-import type { OpenedIndex, SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
+import type { OpenedIndex } from '../../../../cluster/node/search/search-indexes.ts';
 import type { CursorSettings } from '../../../../parts/search/aggregate/aggregate-request.ts';
 import { RowBatch } from '../../../../parts/search/aggregate/aggregation.ts';
 import { refuse } from '../../../../parts/search/option-reader.ts';
@@ -17,7 +17,7 @@ const BATCH_BYTES_MAX = 16 * 1024 * 1024;
 /** Another node may wait for a read, so no TIMEOUT allows it more time. */
 export const READ_MS_MAX = 60_000;
 
-interface RowSource extends Pick<Cursor, 'aggregation' | 'rights'> {
+interface RowSource extends Pick<Cursor, 'aggregation' | 'recordUses' | 'rights'> {
   /** Is called only if the aggregation needs documents. */
   open(): Promise<OpenedIndex<unknown>>;
 }
@@ -34,10 +34,11 @@ export async function fillBatch(query: RunningQuery, source: RowSource, batch: R
   for (;;) {
     const request = await query.run(aggregation.fill(batch, query));
     await query.run(rights.recheck(aggregation.matchedKeys));
-    if (request === undefined) return;
+    if (request === undefined) break;
     opened ??= await source.open();
     await query.readDocuments(opened, request.keys, request.accept);
   }
+  if (batch.keys.length > 0) await query.run(source.recordUses(batch.keys));
 }
 
 /** Returns the first rows, and keeps the aggregation if there may be more. */
@@ -49,8 +50,11 @@ export async function openCursor(
   const { server, session, store } = call;
   // The command may have named an alias.
   const name = { ...indexNameOf(call), name: parts.aggregation.plan.definition.name };
-  const words = store.search?.definitions.findKnown(name)?.words ?? [];
-  const cursor = { ...parts, words, user: session.account.name, database: name.database };
+  const definitions = store.search?.definitions;
+  const record = definitions?.findKnown(name);
+  if (definitions === undefined || record === undefined) refuse(`${name.name}: no such index`);
+  const watchDrop = definitions.watchDrop.bind(definitions, record);
+  const cursor = { ...parts, watchDrop, account: session.account, database: name.database };
   const { cursors } = server;
   const id = cursors.add(cursor, store.servers.number);
   const result = await takeBatch(query, { id, cursor, cursors }, open);
@@ -60,19 +64,11 @@ export async function openCursor(
 /** Returns the next rows of a cursor that the caller has taken. A failure ends the cursor. */
 export function continueCursor(
   query: RunningQuery,
-  search: SearchIndexes,
   reading: CursorReading,
 ): Promise<AggregateResult> {
-  const { aggregation, database, words } = reading.cursor;
+  const { aggregation, database } = reading.cursor;
   const { definition, request } = aggregation.plan;
   const name = { database, name: definition.name };
-  const recorded = search.definitions.findKnown(name)?.words;
-  // FT.ALTER only appends words.
-  if (recorded === undefined || words.some((word, at) => word !== recorded[at])) {
-    reading.cursors.remove(reading.id);
-    aggregation.close();
-    refuse('The index was dropped while the cursor was idle');
-  }
   const timeoutMs = Math.min(request.search.timeoutMs || READ_MS_MAX, READ_MS_MAX);
   query.limitTime(timeoutMs);
   // Reading documents needs no field, so it does not wait for FT.ALTER.
@@ -85,18 +81,18 @@ export function continueCursor(
   return takeBatch(query, reading, open);
 }
 
-/** The total of a batch is the number of its rows. */
+/** Without WITHCOUNT, the total of a batch is the number of its rows. */
 async function takeBatch(
   query: RunningQuery,
   { id, cursor, cursors }: CursorReading,
   open: RowSource['open'],
 ): Promise<AggregateResult> {
-  const { aggregation, rights } = cursor;
+  const { aggregation, recordUses, rights } = cursor;
   const batch = new RowBatch({ rowsMax: cursor.count, bytesMax: BATCH_BYTES_MAX });
   const bytesBefore = aggregation.bytes;
   let isKept = false;
   try {
-    await fillBatch(query, { aggregation, rights, open }, batch);
+    await fillBatch(query, { aggregation, recordUses, rights, open }, batch);
     query.checkActive();
     // From here on, the memory of the aggregation counts for the cursor.
     query.add(bytesBefore - aggregation.bytes);
@@ -107,5 +103,6 @@ async function takeBatch(
       aggregation.close();
     }
   }
-  return { total: batch.rows.length, rows: batch.rows, cursorId: isKept ? id : 0 };
+  const total = aggregation.plan.request.isCounted ? aggregation.total : undefined;
+  return { total: total ?? batch.rows.length, rows: batch.rows, cursorId: isKept ? id : 0 };
 }

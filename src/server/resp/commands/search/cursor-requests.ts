@@ -3,7 +3,6 @@
 
 import { encodeUtf8 } from '../../../../base/byte-text.ts';
 import { FRAME_BYTES_MAX } from '../../../../base/host/host.ts';
-import type { SearchIndexes } from '../../../../cluster/node/search/search-indexes.ts';
 import type { Store } from '../../../../cluster/node/store.ts';
 import { LATIN1 } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
@@ -93,7 +92,7 @@ export async function sendCursorRequest(
   const { servers } = store;
   const node = findNodeOfCursor(request.id);
   if (!servers.others.includes(node)) {
-    return serveRequest(request, { query, cursors: server.cursors, search: store.search });
+    return serveRequest(request, { query, cursors: server.cursors });
   }
   const options = { nodes: [node], budgetMs: RESPONSE_MS_MAX };
   const [response] = (await servers.broadcast(USE_CURSOR.encode(request), options)) ?? [];
@@ -135,7 +134,7 @@ async function servePeer(
   const { cursors } = server;
   const caller = { args: [], server, session: { isClosed: false }, resultHolder: undefined };
   const result = await RunningQuery.answer(caller, search, (query) =>
-    serveRequest(request, { query, cursors, search }),
+    serveRequest(request, { query, cursors }),
   );
   if (measureEncoded(result.rows) <= SENT_BYTES_MAX) return result;
   cursors.remove(request.id);
@@ -153,20 +152,19 @@ function measureEncoded(value: Printed): number {
 interface CursorNode {
   readonly query: RunningQuery;
   readonly cursors: OpenCursors;
-  readonly search: SearchIndexes | undefined;
 }
 
 async function serveRequest(
   request: CursorRequest,
-  { query, cursors, search }: CursorNode,
+  { query, cursors }: CursorNode,
 ): Promise<AggregateResult> {
   const { action, id, count } = request;
   if (action === 'delete')
     return cursors.delete(id, request) ? NO_ROWS : refuseUnknownCursor(request);
-  const cursor = search && cursors.take(id, request);
-  if (search === undefined || cursor === undefined) return refuseUnknownCursor(request);
+  const cursor = cursors.take(id, request);
+  if (cursor === undefined) return refuseUnknownCursor(request);
   cursor.count = count || cursor.count;
-  return continueCursor(query, search, { id, cursor, cursors });
+  return continueCursor(query, { id, cursor, cursors });
 }
 
 /** Libraries compare these texts with those of Redis. */

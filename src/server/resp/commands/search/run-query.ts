@@ -7,6 +7,7 @@ import type { IndexDefinition } from '../../../../parts/search/definition.ts';
 import { parseSearchRequest } from '../../../../parts/search/search-request.ts';
 import type { Reply } from '../../../../redis/commands/replies/reply.ts';
 import { findReadableKeys, recheckQuery } from '../../../../redis/commands/search/index-rights.ts';
+import { prepareKeyUses } from '../../../../redis/commands/search/key-uses.ts';
 import { searchReply } from '../../../../redis/commands/search/search-replies.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
 import { FETCHED_KEYS_MAX, RunningQuery } from './running-query.ts';
@@ -29,8 +30,10 @@ async function findResults(call: ClientCall, query: RunningQuery): Promise<Reply
   for (;;) {
     const keys = page.wantedKeys(FETCHED_KEYS_MAX);
     recheckQuery(call, index.definition, { isFiltered: mayRead !== undefined, keys });
-    if (keys.length === 0) return query.run(searchReply(page, call.session));
+    if (keys.length === 0) break;
     const unread = await query.run(page.acceptAsIndexed(keys));
     await query.readDocuments(opened, unread, (key, source) => page.accept(key, source));
   }
+  if (call.store.limits.isOn) await query.run(prepareKeyUses(call)(page.listKeys()));
+  return query.run(searchReply(page, call.session));
 }
