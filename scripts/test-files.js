@@ -49,6 +49,12 @@ export function testFiles({ words, suites }) {
   return tests.filter((file) => suites.some((suite) => isRunBy(suite, file)));
 }
 
+/** Maps the path of each module of the product and its tests to its text. */
+export function readModules() {
+  const modules = FOLDERS.flatMap(filesUnder).filter((file) => /\.[jt]s$/.test(file));
+  return new Map(modules.map((file) => [file, read(file)]));
+}
+
 function isRunBy(suite, file) {
   if (suite === 'shapes') return kindOf(file) === 'shaped' && suiteOf(file) !== 'release';
   if (suite === suiteOf(file)) return true;
@@ -140,7 +146,7 @@ function mayShareProcess(file) {
   return suiteOf(file) === 'quick' || (suiteOf(file) === 'long' && kindOf(file) === 'simulated');
 }
 
-function suiteOf(file) {
+export function suiteOf(file) {
   return /\.(long|release)\.test\.ts$/.exec(file)?.[1] ?? 'quick';
 }
 

@@ -31,12 +31,14 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
 /**
  * Returns the counts of passed, failed and skipped tests, the output, and the result and times of
  * each file. With `inBackground`, the job runs at a lower priority. With `shape`, the files share a
- * cluster of that shape, and are reported together. `env` has further variables.
+ * cluster of that shape, and are reported together. `env` has further variables. With `tests`,
+ * only the tests with these names run.
  *
  * @param {string[]} files
- * @param {{ inBackground?: boolean, shape?: string, env?: Record<string, string> }} options
+ * @param {{ inBackground?: boolean, shape?: string, env?: Record<string, string>,
+ *   tests?: string[] }} options
  */
-export function runJob(files, { inBackground = false, shape, env: variables } = {}) {
+export function runJob(files, { inBackground = false, shape, env: variables, tests = [] } = {}) {
   return inTemporaryDirectory(async (directory) => {
     const reportFile = join(directory, 'report');
     writeFileSync(reportFile, '');
@@ -57,6 +59,7 @@ export function runJob(files, { inBackground = false, shape, env: variables } = 
     const args = [
       ...(isSimulated || isClient ? SIMULATION_FLAGS : []),
       `--import=${urlOf('test/support/test-process.ts')}`,
+      ...tests.map((name) => `--test-name-pattern=^${RegExp.escape(name)}$`),
       ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
       `--test-reporter=${urlOf('scripts/test-reporter.js')}`,
       `--test-reporter-destination=${reportFile}`,

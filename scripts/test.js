@@ -1,5 +1,6 @@
 // The test runner. Every file belongs to one suite:
 //
+//   npm test -- --changed        types, lint and the tests of what has changed (test-changes.js)
 //   npm test                     types, lint and format, and *.test.ts
 //   npm run test:long            *.long.test.ts
 //   npm test -- --checks         only types, lint and format, with which CI begins
@@ -28,11 +29,12 @@
 // by node:test; types and lint count as one test each. The times of all files are written to
 // .kvorum/test-times.tsv.
 
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ROOT } from './checkout.js';
 import { ensureSetUp } from './setup.js';
+import { describeSelection, listChangedFiles, readProject, selectTests } from './test-changes.js';
 import {
   groupIntoJobs,
   groupShapedIntoJobs,
@@ -47,13 +49,9 @@ import { listRuns, selectPart, takePart } from './test-selection.js';
 import { chooseShapes } from './test-shapes.js';
 
 const TSC = 'node_modules/typescript/bin/tsc';
-const CHECKS = [
-  // Several checkers repeat much of each other's work.
-  ['types', [TSC, '--noEmit', '--checkers', '1']],
-  ['types of the console', [TSC, '--noEmit', '-p', 'tsconfig.console.json']],
-  ['lint and format', ['node_modules/@biomejs/biome/bin/biome', 'check', '.']],
-];
-const SUITE_FLAG = /^--(checks|quick|long|release|shapes)$/;
+const BIOME = 'node_modules/@biomejs/biome/bin/biome';
+const LINTER_SETTINGS = ['biome.json', 'package-lock.json'];
+const SUITE_FLAG = /^--(changed|checks|quick|long|release|shapes)$/;
 const OPTIONS = ['--install', '--afresh'];
 const TIMES_FILE = '.kvorum/test-times.tsv';
 const SLOWEST_SHOWN = 10;
@@ -64,7 +62,6 @@ const { args, part } = takePart(process.argv.slice(2));
 const named = args.filter((arg) => SUITE_FLAG.test(arg)).map((flag) => flag.slice(2));
 const suites = named.length > 0 ? named : ['quick'];
 const words = args.filter((arg) => !SUITE_FLAG.test(arg) && !OPTIONS.includes(arg));
-const checks = args.length === 0 || named.includes('checks') ? CHECKS : [];
 // See test/support/inputs/test-repeats.ts.
 if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3';
 // No test may ask the machine's metadata service for the credentials of its role.
@@ -72,7 +69,10 @@ process.env.AWS_EC2_METADATA_DISABLED = 'true';
 const takesAllShapes = suites.includes('release') || suites.includes('shapes');
 const shapes = chooseShapes(process.env.TEST_SHAPE || (takesAllShapes ? 'all' : undefined));
 await ensureSetUp({ withTools: true });
-const suiteFiles = testFiles({ words, suites });
+const change = named.includes('changed') ? await selectForChange() : undefined;
+const hasChecks = args.length === 0 || named.includes('checks') || change !== undefined;
+const checks = hasChecks ? listChecks(change?.changedFiles) : [];
+const suiteFiles = [...new Set([...testFiles({ words, suites }), ...(change?.files ?? [])])];
 const passRecord = suites.includes('release') ? openRecord(ROOT, process.env) : undefined;
 const runs = selectRuns();
 const files = [...new Set(runs.map(({ file }) => file))];
@@ -89,6 +89,26 @@ const installation = args.includes('--install') ? installPrograms() : undefined;
 await Promise.all([runForeground(), runBackground()]);
 if (isOneAtATime) await runAlone();
 finish();
+
+async function selectForChange() {
+  const { scope, files: changedFiles } = listChangedFiles(ROOT, process.env.TEST_BASE);
+  console.log(`── ${scope} has ${changedFiles.length} file${changedFiles.length === 1 ? '' : 's'}`);
+  return { changedFiles, ...selectTests(changedFiles, await readProject()) };
+}
+
+/** With `changedFiles`, the linter reads only these, unless its own version or rules are new. */
+function listChecks(changedFiles) {
+  const lintsAll = changedFiles?.some((file) => LINTER_SETTINGS.includes(file)) ?? true;
+  const linted = lintsAll ? ['.'] : changedFiles.filter((file) => existsSync(join(ROOT, file)));
+  const incremental = ['--incremental', '--tsBuildInfoFile', '.kvorum/types.tsbuildinfo'];
+  return [
+    // Several checkers repeat much of each other's work.
+    ['types', [TSC, '--noEmit', '--checkers', '1', ...incremental]],
+    ['types of the console', [TSC, '--noEmit', '-p', 'tsconfig.console.json']],
+    // Without any path, the linter would read all files.
+    ['lint and format', [BIOME, 'check', '--no-errors-on-unmatched', 'package.json', ...linted]],
+  ];
+}
 
 function selectRuns() {
   const selected = selectPart(listRuns(suiteFiles, shapes), part);
@@ -131,7 +151,12 @@ async function runBackground() {
         runCheck(name, command, options()),
   );
   const testTasks = groupIntoJobs(simulated).map((job) => () => runFiles(job, options()));
-  await runInParallel([...checkTasks, ...testTasks]);
+  const killers = change?.killers ?? [];
+  const killerTasks = groupIntoJobs([...new Set(killers.map(({ file }) => file))]).map((job) => {
+    const tests = killers.filter(({ file }) => job.includes(file)).map(({ test }) => test);
+    return () => runJob(job, { ...options(), tests });
+  });
+  await runInParallel([...checkTasks, ...killerTasks, ...testTasks]);
   if (files.length > 1) console.log(`── the background is done after ${elapsed()} s`);
 }
 
@@ -192,7 +217,8 @@ function record(result) {
 function finish() {
   const isEmpty = suiteFiles.length + checks.length === 0;
   if (isEmpty) console.log(`There is no test file ${words.join(' ')}`.trim());
-  if (files.length > 1) reportTimes();
+  if (change !== undefined) console.log(`\n${describeSelection(change)}`);
+  else if (files.length > 1) reportTimes();
   // Repeat the failures at the end, because logs often keep only the last lines.
   if (files.length > 1 && total('failed') > 0) printFailures();
   console.log(`\n${elapsed()} s in all`);

@@ -143,6 +143,11 @@ const BANS_IN_CODE: readonly Ban[] = [
     rule: 'no Math.random: use the host RNG, or node:crypto outside the core',
     where: /^src\/(server(?!\/console|\/api)|redis\/services|tools\/cli|base\/host)\//,
   },
+  {
+    pattern: /\bsetFlagsFromString\b/g,
+    rule: 'no flag of V8 may change in a running process: add it to bin/start-settings.js',
+    where: /^src\/(?!base\/host\/heap-governor\.ts)/,
+  },
 ];
 
 const BANS_IN_TESTS: readonly Ban[] = [

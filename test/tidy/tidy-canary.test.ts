@@ -268,6 +268,7 @@ canary('banned words', banFindings, [
   ['src/base/host/disk/node-disk.ts', 'class A extends EventEmitter {}', false],
   ['src/server/resp/reply.ts', 'console.log(1);', true],
   ['src/server/resp/reply.ts', 'const a = Math.random();', true],
+  ['src/base/host/heap-shrinker.ts', "v8.setFlagsFromString('--a');", true],
   ['sim/world/sim-bytes.test.ts', 'fc.assert(property);', true],
   ['sim/world/sim-bytes.test.ts', 'await fc.assert(property);', false],
   ['src/cluster/node/node.ts', '// @ts-ignore', true],
