@@ -71,11 +71,18 @@ export async function checkRestoreIntoPreviousRelease(
   const source = cluster.nodes[0] as RunningNode;
   equal(await run(source, SET_DOCUMENT, CREATE_INDEX, ['SET', 'plain', 'value']), 'OK');
   equal((await runKvorum(['backup', location, '--url', source.url])).code, 0);
-  const old = (await startCluster({ nodes: 1, owner, program })).nodes[0] as RunningNode;
-  const { code, stderr } = await runKvorum(['restore', location, '--url', old.url], { program });
+  // While the node holds its own upgrade open, it has the release before its own.
+  const env = { KVORUM_HOLD_UPGRADE: 'true' };
+  const old = (await startCluster({ nodes: 1, owner, program, env })).nodes[0] as RunningNode;
+  const args = ['restore', location, '--url', old.url];
+  match((await runKvorum(args)).stderr, /needs release 0\.7\.0 for keys.*NOT_UPGRADED/s);
+  equal(await run(old, ['DBSIZE']), 0);
+  equal((await runKvorum([...args, '--match', 'plain'])).code, 0);
+  equal(await run(old, ['GET', 'plain']), 'value');
+  equal((await runKvorum(['upgrade', 'finish', '--url', old.url])).code, 0);
+  const { code, stderr } = await runKvorum([...args, '--replace'], { program });
   equal(code, 0, stderr);
   equal(await run(old, SELECT_MERGED, ['HGET', 'cart', 'tea']), '5');
-  equal(await run(old, ['GET', 'plain']), 'value');
   equal(await run(old, ['JSON.GET', 'gated:1']), DOCUMENT);
   deepEqual(await run(old, ['FT._LIST']), ['gated']);
 }

@@ -1,14 +1,15 @@
 // Starts this release beside nodes of releases that it refuses, and then follows the advice in its
 // log. sim/tests/cluster/node/control/members/releases.test.ts has the simulated counterpart.
 
-import { equal } from 'node:assert/strict';
+import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { OLDEST_RELEASE, OWN_RELEASE } from '../../src/base/release.ts';
 import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { installRelease, PREVIOUS_RELEASE } from '../support/earlier-release.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 import { SteadyClient } from './steady-client.ts';
-import { waitUntilSafeToStop } from './upgrade-clients.ts';
+import { readRelease, waitUntilSafeToStop } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
 const ADVICE = 'the release of the newest node, or upgrade the older nodes to 0.7.0 first';
@@ -54,6 +55,7 @@ test('nodes of 0.7.0 that hold their own upgrade open are admitted', PREREQUISIT
   // The controller comes last, because it would record release 0.7.0 at once.
   for (const [index, node] of [...cluster.nodes.entries()].reverse()) {
     await waitUntilSafeToStop(cluster, index);
+    ok((await readRelease(node)) < OLDEST_RELEASE);
     await node.kill('SIGTERM');
     node.program = PROGRAM;
     node.env = {};
@@ -67,7 +69,7 @@ test('nodes of 0.7.0 that hold their own upgrade open are admitted', PREREQUISIT
     }
   }
   for (const node of cluster.nodes) {
-    await until('the upgrade is finished', () => /release recorded.*0\.8\.0/.test(node.log));
+    await until('the upgrade is finished', async () => (await readRelease(node)) === OWN_RELEASE);
     await client.checkValues(node);
   }
 });

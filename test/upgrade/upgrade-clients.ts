@@ -365,3 +365,9 @@ async function checkClusterCommands(cluster: RunningCluster, node: number): Prom
 function useNewProgram(node: RunningNode): void {
   node.program = PROGRAM;
 }
+
+/** Returns the release that the node's cluster has recorded. */
+export async function readRelease({ httpUrl }: RunningNode): Promise<number> {
+  const response = await fetch(`${httpUrl}/v1/topology`);
+  return ((await response.json()) as { release: number }).release;
+}

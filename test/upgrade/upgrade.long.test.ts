@@ -34,7 +34,7 @@ import {
   MIXED_KEYSPACES,
   textOf,
 } from './mixed-commands.ts';
-import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
+import { CLIENT_KEYSPACES, Clients, readRelease, waitForLeaders } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
 const ALL = [0, 1, 2];
@@ -122,11 +122,11 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     });
   }
   await t.test('the last node is upgraded, and fast-path requests are batched', async () => {
-    for (const node of [0, 1]) equal(await readRelease(cluster, node), OLDEST_RELEASE);
+    for (const node of cluster.nodes.slice(0, 2)) equal(await readRelease(node), OLDEST_RELEASE);
     await upgrade(2);
-    for (const node of ALL) {
+    for (const node of cluster.nodes) {
       await until('the release is recorded', async () => {
-        return (await readRelease(cluster, node)) === OWN_RELEASE;
+        return (await readRelease(node)) === OWN_RELEASE;
       });
     }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
@@ -167,11 +167,6 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     match(downgraded.log, /NEWER_FORMAT/);
   });
 });
-
-async function readRelease(cluster: RunningCluster, node: number): Promise<number> {
-  const response = await fetch(`${(cluster.nodes[node] as RunningNode).httpUrl}/v1/topology`);
-  return ((await response.json()) as { release: number }).release;
-}
 
 /** Runs the command of this release through a node, and returns its messages. */
 async function copyCluster(cluster: RunningCluster, command: 'backup' | 'export', node: number) {

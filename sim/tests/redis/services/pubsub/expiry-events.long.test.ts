@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { OLDEST_RELEASE } from '../../../../../src/base/release.ts';
 import { withChangedMember } from '../../../../../src/cluster/topology/steps.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import type { RedisClient, Word } from '../../../../cluster/redis-client.ts';
@@ -143,7 +144,10 @@ const ROUTINES: Record<string, Routine> = {
     keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }],
     run: (s) => s.world.runFor(2_000),
   },
-  'the cluster runs the previous release': { release: 7, run: (s) => s.world.runFor(2_000) },
+  'the cluster runs the previous release': {
+    release: OLDEST_RELEASE,
+    run: (s) => s.world.runFor(2_000),
+  },
   "the leader's clock is behind": {
     async run({ world }) {
       world.node('n1').quartz.jump(-2_000);
