@@ -1,11 +1,12 @@
 // Checks a data directory that no node is using and reports what a node would find at startup.
-// Verifies the identity, the manifest, every block of every table, every large value and every log
-// batch. The check is read-only.
+// Verifies the identity, the manifest, the settings, every block of every table, every large value
+// and every log batch. The check is read-only.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { Disk, Host } from '../../base/host/host.ts';
 import { type DropMap, NO_DROPS } from './drop-map.ts';
 import { IDENTITY_NAME, readIdentity, type StoredIdentity } from './files/identity-file.ts';
+import { LIMIT_NAME, readSettingsFile, SETTINGS_NAME } from './files/settings-file.ts';
 import type { ChangeTarget } from './log/log-format.ts';
 import { inspectLog } from './log/log-recovery.ts';
 import { BlockCache } from './sstable/block-cache.ts';
@@ -38,6 +39,7 @@ export interface DirectoryReport {
 type CheckHost = Pick<Host, 'disk' | 'log'>;
 
 const ON_START_REFUSES = 'refuses to open; nothing is changed';
+const ON_START_NEEDS_DELETION = 'refuses to open until you delete this file, which has no keys';
 const ON_START_SERVES_INTACT_DATA =
   'opens; unreadable data returns CORRUPTION until it is rebuilt from other nodes';
 
@@ -60,6 +62,11 @@ class DirectoryCheck {
   async run(): Promise<DirectoryReport> {
     const identity = await this.#checkIdentity();
     const manifest = await this.#checkManifest();
+    for (const file of [SETTINGS_NAME, LIMIT_NAME]) {
+      await this.#attempt(file, ON_START_NEEDS_DELETION, () =>
+        readSettingsFile(this.#host.disk, file),
+      );
+    }
     const names = await this.#host.disk.list();
     for (const file of leftoversOf(names, manifest ?? EMPTY_MANIFEST)) {
       // Without a manifest it is unknown which tables are needed.

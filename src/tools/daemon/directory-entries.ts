@@ -16,6 +16,7 @@ import { ABORT_REPORTS_NAME } from './abort-reports.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
 import { DEFAULT_PORTS_NAME } from './default-ports-file.ts';
 import { POD_NAME } from './pod-file.ts';
+import { READ_PATH_NAME } from './read-path-file.ts';
 import { RETIRED_SECRETS_NAME } from './retired-secrets-file.ts';
 
 /** Maps the name of each text file to the way in which the file begins. */
@@ -24,6 +25,7 @@ const TEXT_SIGNATURES = new Map([
   [BACKUP_HISTORY_NAME, /^\[[{\]]/],
   [DEFAULT_PORTS_NAME, /^\s*(open|closed)/],
   [POD_NAME, /^[0-9a-f-]+\s*$/],
+  [READ_PATH_NAME, /^\{"way":/],
   [RETIRED_SECRETS_NAME, /^[0-9a-f]+$/],
 ]);
 const BINARY_SIGNATURE = /^KV[A-Z]{2}/;

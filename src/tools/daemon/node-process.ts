@@ -6,7 +6,6 @@ import { hostname } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { openExistingNodeDisk, openNodeDisk } from '../../base/host/disk/node-disk.ts';
-import { findReadPath } from '../../base/host/disk/read-path.ts';
 import { chargedHeapBytes } from '../../base/host/heap-governor.ts';
 import type { Disk, Host } from '../../base/host/host.ts';
 import { withCheapReads } from '../../base/host/network/cheap-sockets.ts';
@@ -66,6 +65,7 @@ import { makePrivate } from './private-directory.ts';
 import { findProcessConditions } from './process-conditions.ts';
 import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
 import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts';
+import { reportReadPath } from './read-path-file.ts';
 import {
   firstTopology,
   knowsMembers,
@@ -291,7 +291,7 @@ export class NodeProcess implements LinkedNode {
       this.#awaited = 'its data to be recovered';
       const node = await startNode({ ...this.#host, disk }, { ...options, ...hooks });
       await recordPod({ disk, log: this.#log });
-      await this.#inspectDirectory();
+      await this.#inspectDirectory(disk);
       await this.#backups.open(disk);
       (this.#resp as RespServer).spools.disk = disk;
       this.#warnIfLocationDiffers(node);
@@ -338,11 +338,10 @@ export class NodeProcess implements LinkedNode {
     else this.#link.reportStatus();
   }
 
-  async #inspectDirectory(): Promise<void> {
+  async #inspectDirectory(disk: Disk): Promise<void> {
     const { dataDirectory, member } = this.#config;
     await makePrivate(dataDirectory, this.#log);
-    const path = await findReadPath(dataDirectory);
-    if (path.way !== 'batched') this.#log.info('reads from disk take a slower path', { ...path });
+    await reportReadPath({ disk, log: this.#log }, dataDirectory);
     this.#listSetAside = await watchSetAside(dataDirectory, member.name);
     for (const condition of this.#listSetAside()) {
       this.#log.warn('data set aside', { why: formatCondition(condition) });

@@ -13,7 +13,7 @@ import { type AioContext, DirectReads, openAioContext } from './direct-reads.ts'
 import { loadFfi } from './ffi.ts';
 import { openNodeDisk } from './node-disk.ts';
 import { openPageCache } from './page-cache.ts';
-import { probeReadPath } from './read-path.ts';
+import { findReadPath } from './read-path.ts';
 import { IN_FLIGHT_MAX, type QueuedFile, ReadQueue, WATCH_MS } from './read-queue.ts';
 import { RecentMisses } from './recent-misses.ts';
 
@@ -198,7 +198,7 @@ test('a first miss bypasses the real page cache, and a repeated miss fills it', 
   const countCached = () => {
     return offsets.filter((offset) => openPageCache()?.has(handle.fd, offset, LENGTH)).length;
   };
-  const isBatched = (await probeReadPath(directory)).way === 'batched';
+  const isBatched = (await findReadPath(directory)).way === 'batched';
   // The first miss opens the file for direct reads.
   const opened = () => (file as unknown as QueuedFile).takeDirectDescriptor(1) !== undefined;
   while (isBatched && !opened()) await nextTick();

@@ -13,6 +13,7 @@
 import { closeSync, constants, read } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { loadFfi } from './ffi.ts';
+import { SYSTEM_CALLS } from './system-calls.ts';
 
 /** A read that does not fit into a buffer with its alignment is not direct. */
 const BUFFER_BYTES = 32 * 1024;
@@ -37,11 +38,6 @@ const RWF_NOWAIT = 8;
 const IOCB_FLAG_RESFD = 1;
 const EFD_CLOEXEC = 0o2000000;
 const EINVAL = 22;
-/** The C library has no functions for these system calls. */
-const SYSTEM_CALLS =
-  process.arch === 'arm64'
-    ? { setup: 0n, destroy: 1n, submit: 2n, getEvents: 4n }
-    : { setup: 206n, destroy: 207n, submit: 209n, getEvents: 208n };
 const FUNCTIONS = {
   syscall: { arguments: ['int64', 'int64', 'int64', 'int64', 'int64', 'int64'], return: 'int64' },
   eventfd: { arguments: ['int32', 'int32'], return: 'int32' },
@@ -74,10 +70,10 @@ export function openAioContext(readsMax: number): AioContext | undefined {
   /** The id of the context, followed by a timeout of 0 seconds and 0 nanoseconds. */
   const words = new BigInt64Array(new ArrayBuffer(24));
   const address = ffi.getRawPointer(words.buffer);
-  if (Number(syscall(SYSTEM_CALLS.setup, BigInt(readsMax), address, 0n, 0n, 0n)) !== 0) {
+  if (Number(syscall(SYSTEM_CALLS.io_setup, BigInt(readsMax), address, 0n, 0n, 0n)) !== 0) {
     return undefined;
   }
-  const destroy = () => syscall(SYSTEM_CALLS.destroy, words[0] as bigint, 0n, 0n, 0n, 0n);
+  const destroy = () => syscall(SYSTEM_CALLS.io_destroy, words[0] as bigint, 0n, 0n, 0n, 0n);
   const eventDescriptor = Number(eventfd(0, EFD_CLOEXEC));
   if (eventDescriptor < 0) {
     destroy();
@@ -88,12 +84,12 @@ export function openAioContext(readsMax: number): AioContext | undefined {
     addressOf: (memory) => ffi.getRawPointer(memory),
     submit(count, pointers) {
       const id = words[0] as bigint;
-      return Number(syscall(SYSTEM_CALLS.submit, id, BigInt(count), pointers, 0n, 0n));
+      return Number(syscall(SYSTEM_CALLS.io_submit, id, BigInt(count), pointers, 0n, 0n));
     },
     getEvents(countMax, events) {
       const id = words[0] as bigint;
       const timeout = address + 8n;
-      return Number(syscall(SYSTEM_CALLS.getEvents, id, 0n, BigInt(countMax), events, timeout));
+      return Number(syscall(SYSTEM_CALLS.io_getevents, id, 0n, BigInt(countMax), events, timeout));
     },
     close() {
       destroy();

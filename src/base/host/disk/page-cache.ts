@@ -3,8 +3,8 @@
 // posix_fadvise() and cachestat(). Where the first two are unavailable, the disk has to guess
 // whether a read will wait (InlineReads in node-disk-file.ts).
 
-import { readFileSync } from 'node:fs';
 import { loadFfi } from './ffi.ts';
+import { findSeccompDanger, SYSTEM_CALLS } from './system-calls.ts';
 
 export interface PageCache {
   /**
@@ -27,8 +27,6 @@ export interface PageCache {
 
 const RWF_NOWAIT = 8;
 const POSIX_FADV_WILLNEED = 3;
-/** The C library has no function for this system call. */
-const SYS_CACHESTAT = 451n;
 /** An offset after the end of any file, where a supported read returns 0 bytes and no error. */
 const BEYOND_END = 2 ** 48;
 const FUNCTIONS = {
@@ -66,12 +64,13 @@ function bindFunctions(): PageCache | undefined {
     const rangeAddress = ffi.getRawPointer(status.buffer);
     const pageBytes = Number(functions.getpagesize());
     const countsAddress = rangeAddress + 16n;
-    const mayAsk = !mayBeKilledForNewCalls();
+    const mayAsk = findSeccompDanger() === undefined;
+    const { cachestat } = SYSTEM_CALLS;
     const ask = (fd: number, offset: number, length: number) => {
       if (!mayAsk) return false;
       status[0] = BigInt(offset);
       status[1] = BigInt(length);
-      const result = functions.syscall(SYS_CACHESTAT, BigInt(fd), rangeAddress, countsAddress, 0n);
+      const result = functions.syscall(cachestat, BigInt(fd), rangeAddress, countsAddress, 0n);
       return Number(result) === 0;
     };
     return {
@@ -89,15 +88,5 @@ function bindFunctions(): PageCache | undefined {
   } catch {
     // The C library has no preadv2(), or Node.js forbids or does not understand the calls.
     return undefined;
-  }
-}
-
-/** Unlike the filters of container runtimes, SystemCallFilter= of systemd kills by default. */
-function mayBeKilledForNewCalls(): boolean {
-  if (process.env.INVOCATION_ID === undefined) return false;
-  try {
-    return !/^Seccomp:\s+0$/m.test(readFileSync('/proc/self/status', 'latin1'));
-  } catch {
-    return true;
   }
 }

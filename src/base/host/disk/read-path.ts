@@ -7,6 +7,7 @@ import { DIRECT_READS_LIMIT_MIN, RAISE_LIMIT_FIX, readOpenFileLimit } from '../o
 import { openAioContext, openDirect } from './direct-reads.ts';
 import { LOCK_FILE_NAME } from './node-disk.ts';
 import { openPageCache } from './page-cache.ts';
+import { findSeccompDanger, SYSTEM_CALLS } from './system-calls.ts';
 
 export type ReadPath =
   /** Reads from the device are batched (direct-reads.ts). */
@@ -24,24 +25,11 @@ export async function findReadPath(directory: string): Promise<ReadPath> {
   const entry = entries.find((each) => each.isFile() && each.name !== LOCK_FILE_NAME);
   const file = entry && (await open(join(directory, entry.name)).catch(() => undefined));
   try {
-    return findUncachedPath(file) ?? (await findUnbatchedPath(file)) ?? { way: 'batched' };
+    const slower = findUncachedPath(file) ?? (await findUnbatchedPath(file));
+    return slower ?? findPathWithoutContext() ?? { way: 'batched' };
   } finally {
     await file?.close();
   }
-}
-
-/** Like findReadPath(), and also asks for a context for batches, which takes up to 50 ms. */
-export async function probeReadPath(directory: string): Promise<ReadPath> {
-  const path = await findReadPath(directory);
-  if (path.way !== 'batched') return path;
-  const context = openAioContext(1);
-  context?.close();
-  if (context !== undefined) return path;
-  return {
-    way: 'page-cache',
-    why: 'the system refuses io_setup(), io_submit() or io_getevents()',
-    fix: `${IF_LARGE} allow these calls in the seccomp profile, or raise fs.aio-max-nr.`,
-  };
 }
 
 function findUncachedPath(file: FileHandle | undefined): ReadPath | undefined {
@@ -65,6 +53,11 @@ async function findUnbatchedPath(file: FileHandle | undefined): Promise<ReadPath
     const why = `batches need a limit of at least ${DIRECT_READS_LIMIT_MIN} open files`;
     return { way, why, fix: RAISE_LIMIT_FIX };
   }
+  const danger = findSeccompDanger();
+  if (danger !== undefined) {
+    const fix = `${IF_LARGE} allow ${Object.keys(SYSTEM_CALLS).join(', ')} in SystemCallFilter=.`;
+    return { way, why: danger, fix };
+  }
   if (file === undefined) return undefined;
   if (!openPageCache()?.knowsPages(file.fd)) {
     const fix = `${IF_LARGE} use Linux 6.5 or newer, without a seccomp filter against that call.`;
@@ -74,4 +67,16 @@ async function findUnbatchedPath(file: FileHandle | undefined): Promise<ReadPath
   await direct?.close();
   if (direct !== undefined) return undefined;
   return { way, why: 'the files cannot be opened with O_DIRECT', fix: USE_EXT4 };
+}
+
+/** Asks for a context for batches, which takes up to 50 ms. */
+function findPathWithoutContext(): ReadPath | undefined {
+  const context = openAioContext(1);
+  context?.close();
+  if (context !== undefined) return undefined;
+  return {
+    way: 'page-cache',
+    why: 'the system refuses io_setup(), io_submit() or io_getevents()',
+    fix: `${IF_LARGE} allow these calls in the seccomp profile, or raise fs.aio-max-nr.`,
+  };
 }

@@ -6,17 +6,22 @@ import { basename, join } from 'node:path';
 import type { Command } from 'commander';
 import { badOption } from '../../../base/errors.ts';
 import { LOCK_FILE_NAME, openNodeDisk } from '../../../base/host/disk/node-disk.ts';
-import { probeReadPath, type ReadPath } from '../../../base/host/disk/read-path.ts';
+import { findReadPath, type ReadPath } from '../../../base/host/disk/read-path.ts';
+import type { Disk } from '../../../base/host/host.ts';
 import { silentLog } from '../../../base/host/node-log.ts';
+import { findLeftMember } from '../../../cluster/node/control/members/left-members.ts';
+import { DECLARED_LOST } from '../../../cluster/node/identity/copy-advice.ts';
+import { decodeTopology } from '../../../cluster/topology/topology-codec.ts';
 import {
   checkDirectory,
   type DirectoryFinding,
   type DirectoryReport,
 } from '../../../parts/storage/directory-check.ts';
-import { isStoredData } from '../../../parts/storage/open-engine.ts';
+import { isStoredData, readAddressRecord } from '../../../parts/storage/open-engine.ts';
 import { processDirectory } from '../../config/process-config.ts';
 import { isNeededNodeEntry } from '../../daemon/directory-entries.ts';
 import { listStoredProcesses } from '../../daemon/processes/process-directories.ts';
+import { loadReadPath } from '../../daemon/read-path-file.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { printOutput, styled } from '../terminal/output.ts';
 import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
@@ -36,7 +41,10 @@ The node must be stopped: the directory is locked while it is read. Every block 
 takes as long as reading all of its files. Exit code 0: sound; 1: damaged or unreadable.`;
 
 interface DoctorReport extends DirectoryReport {
+  /** How the node has read at its last start, or else how this process would read. */
   readonly readPath: ReadPath;
+  /** Why the node does not simply restart, although its files may be sound. */
+  readonly startRefusal: string | undefined;
   /** The reason and the fix of `readPath`, if a read from the disk may block the node. */
   readonly readFallback: { readonly why: string; readonly fix: string } | undefined;
 }
@@ -52,10 +60,12 @@ export function defineDoctor(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (directory: string, flags: DoctorFlags) => {
       const report = await examine(directory);
-      const readPath = await probeReadPath(directory);
+      const disk = await openNodeDisk(directory);
+      const readPath = (await loadReadPath(disk)) ?? (await findReadPath(directory));
+      const startRefusal = await findStartRefusal(disk, report);
       const readFallback =
         readPath.way === 'thread-pool' ? { why: readPath.why, fix: readPath.fix } : undefined;
-      printOutput(flags, { ...report, readPath, readFallback }, formatReport);
+      printOutput(flags, { ...report, readPath, readFallback, startRefusal }, formatReport);
       if (!report.isSound) process.exitCode = EXIT.failed;
     });
 }
@@ -100,14 +110,32 @@ async function examineProcess(directory: string): Promise<DirectoryReport> {
   return checkDirectory({ disk: await openNodeDisk(directory), log: silentLog });
 }
 
-function formatReport({ findings, isSound, readPath }: DoctorReport): string {
+/** Reads the records by which `kvorum start` keeps a node out of its cluster. */
+async function findStartRefusal(
+  disk: Disk,
+  { identity, isSound }: DirectoryReport,
+): Promise<string | undefined> {
+  if (!isSound || identity === undefined) return undefined;
+  const { refusal } = (await readAddressRecord({ disk, log: silentLog })) ?? {};
+  if (refusal === DECLARED_LOST) return `the node does not start, because ${refusal}`;
+  if (refusal !== undefined) return `the node was refused as a copy, because ${refusal}`;
+  const left =
+    identity.topology && findLeftMember(decodeTopology(identity.topology), identity.nodeId);
+  return left && `${left.name} has left its cluster, and has handed over its keys`;
+}
+
+function formatReport({ findings, isSound, readPath, startRefusal }: DoctorReport): string {
   const width = Math.max(0, ...findings.map(({ file }) => file.length));
   const lines = findings.map((finding) => formatFinding(finding, width));
   lines.push(...formatReadPath(readPath));
   const damaged = findings.filter(({ verdict }) => verdict === 'damaged').length;
   const { stdout } = process;
+  const sound =
+    startRefusal === undefined
+      ? styled('green', 'Sound: a restart will recover every acknowledged write.', stdout)
+      : styled('yellow', `Sound, but ${startRefusal}.`, stdout);
   const verdict = isSound
-    ? styled('green', 'Sound: a restart will recover every acknowledged write.', stdout)
+    ? sound
     : styled('red', `Damaged: ${damaged} of ${findings.length} findings. ${ADVICE}`, stdout);
   return [...lines, verdict].join('\n');
 }
