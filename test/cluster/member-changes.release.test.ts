@@ -195,6 +195,37 @@ test('kvorum recover appoints new voters after a majority is wiped or dead', asy
   match((await kvorum('status')).stdout, /\nDegraded: 1 of 1 nodes up/);
 });
 
+test('a node restarts although its --join leads to the other half of a split', async (t) => {
+  const cluster = await startCluster({ nodes: 1, owner: t });
+  const n1 = cluster.nodes[0] as RunningNode;
+  const n2 = await cluster.join();
+  await until(
+    'the slots have moved',
+    async () => {
+      const report = (await (await fetch(`${n1.httpUrl}/v1/topology`)).json()) as TopologyReport;
+      return !report.moves && report.members.every(({ slots }) => slots > 0);
+    },
+    LONG_WAIT,
+  );
+  const giveUp = async (survivor: RunningNode, lost: RunningNode) => {
+    const run = (...args: string[]) => runKvorum([...args, '--force', '--url', survivor.httpUrl]);
+    let result = await run('recover', '--lost', lost.name);
+    if (/enough voters/.test(result.stderr)) result = await run('leave', lost.name, '--lost');
+    equal(result.code, 0, result.stderr);
+    await survivor.kill('SIGTERM');
+  };
+  await n2.kill('SIGKILL');
+  await giveUp(n1, n2);
+  await n2.start();
+  await giveUp(n2, n1);
+  await n1.start();
+  await n2.start();
+  for (const { httpUrl, name } of [n1, n2]) {
+    const readMetrics = async () => await (await fetch(`${httpUrl}/metrics`)).text();
+    await until(`${name} reports the split`, async () => /"split-brain"/.test(await readMetrics()));
+  }
+});
+
 test('five nodes start in copysets, and keep them after a join', async (t) => {
   const cluster = await startCluster({ nodes: 5, owner: t });
   const { httpUrl } = cluster.nodes[0] as RunningNode;

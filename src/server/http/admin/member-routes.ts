@@ -209,6 +209,9 @@ export const MEMBER_ROUTES = [
     query: exactObject({
       force,
       lost: optional(Type.String({ minLength: 1, description: 'Names of dead members: n1,n2.' })),
+      stopped: optional(
+        Type.String({ minLength: 1, description: 'Names of stopped members that will return.' }),
+      ),
       discard,
     }),
     returns: ['The cluster has new voters, and the named members are lost.', TopologyResponse],
@@ -217,8 +220,9 @@ export const MEMBER_ROUTES = [
       // A node that is not admitted hears no member, so it would take them all for dead.
       if (view.stage() === 'suspended') throw notReady('suspended');
       const names = splitNames(query.lost);
-      requireMembers(node, names);
-      const confirmation = { ...confirm(query), discard: splitNames(query.discard) };
+      const stopped = splitNames(query.stopped);
+      requireMembers(node, [...names, ...stopped]);
+      const confirmation = { ...confirm(query), discard: splitNames(query.discard), stopped };
       return await reportChange(node, node.members.recover(names, confirmation));
     },
   }),

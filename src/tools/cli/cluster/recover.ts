@@ -18,6 +18,7 @@ First run kvorum status on the other nodes: to a node that is cut off, healthy n
 Use it when kvorum leave --lost reports too few voters, so that no node can join or leave.
 Keys with enough replicas left stay available; the rest return after recovery. Writes that only
 the lost nodes had are gone. These nodes must never come back: they would be a cluster of their own.
+Name every node that does not respond, in --lost or in --stopped.
 Without --lost, it recovers voters that restarted with empty disks and so lost their vote.
 A data center that has fewer nodes left than copies keeps one copy for each. To give up a whole
 data center, use kvorum data-center remove NAME --lost.
@@ -27,6 +28,7 @@ KVORUM_URL is the default for --url.`;
 
 interface RecoverFlags extends HttpFlags {
   readonly lost?: string;
+  readonly stopped?: string;
   readonly discard?: string;
   readonly force?: boolean;
 }
@@ -36,11 +38,13 @@ const TIMEOUT = '15s';
 export function defineRecover(command: Command): void {
   addHttpOptions(command, TIMEOUT)
     .option('--lost <names>', 'the nodes that are permanently dead: n1,n2')
+    .option('--stopped <names>', 'further nodes that are certainly stopped, and will return')
     .option('--discard <keyspaces>', 'keyspaces that lose all keys with a data center: a,b')
     .option('--force', 'proceed even if keys lose some or all replicas, or disks lack room')
     .addHelpText('after', HELP)
     .action(async (flags: RecoverFlags) => {
-      const query = queryOf({ lost: flags.lost, discard: flags.discard, force: flags.force });
+      const { discard, force, lost, stopped } = flags;
+      const query = queryOf({ lost, stopped, discard, force });
       const topology = await sendJson<TopologyReport>(flags, 'POST', `/v1/recovery${query}`);
       printOutput(flags, topology, formatOutcome);
     });

@@ -86,7 +86,8 @@ test('a node that has joined the lost side brings no lost member back', async ()
   await sim.finishMigrations();
   const { epoch } = sim.node('n2').topology;
   // The other side gets a later epoch, in which n2 is still a member.
-  await sim.world.settle(sim.node('n1').members.recover(['n3'], { isConfirmed: true }));
+  const confirmation = { isConfirmed: true, stopped: ['n2'] };
+  await sim.world.settle(sim.node('n1').members.recover(['n3'], confirmation));
   ok(await sim.world.settle(sim.cluster.join('n4', { dataCenter: 'east' }, sim.node('n1'))));
   network.healAll();
   await sim.world.runFor(10_000);

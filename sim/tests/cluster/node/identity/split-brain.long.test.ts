@@ -1,7 +1,7 @@
 // Halves of a cluster that give each other up during a partition, and the nodes at the address of a
 // lost member that are no such half.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { planClone } from '../../../../../src/cluster/node/identity/clone.ts';
 import { copiesOf } from '../../../../../src/cluster/topology/keyspace-copies.ts';
@@ -149,6 +149,14 @@ test('a recovery beside a majority that simply continues is a split', async () =
     .conditions()
     .map(({ kind }) => kind);
   ok(!kinds.includes('lost-node'), 'no advice to discard the other half');
+});
+
+test('a recovery must name all silent nodes, which it would take from their half', async () => {
+  const sim = await SplitScenario.of(ONE_SITE);
+  await sim.cutOff(['n3'], 'cut');
+  const { epoch } = sim.node('n3').topology;
+  await rejects(COMMANDS.recover(sim, 'n3', ['n1']), /do not respond either: n2/);
+  equal(sim.node('n3').topology.epoch, epoch);
 });
 
 test('a lost node that returns, with or without its disk, is no split', async () => {

@@ -3,6 +3,7 @@
 
 import { badOption } from '../../../../base/errors.ts';
 import { ASK_OTHER_NODES } from '../../../../base/link-fault.ts';
+import { isFirstProcess } from '../../../../base/process-names.ts';
 import { databaseOf, findKeyspace } from '../../../../dynamo/protocol/keyspace.ts';
 import { quorumOf } from '../../../consensus/proposer.ts';
 import {
@@ -71,6 +72,22 @@ export function refuseSilentSurvivors(map: ClusterMap, names: readonly string[])
   const fix =
     'Start them. If they are permanently dead, name their data center too, or run kvorum ' +
     `recover --lost ${map.machinesOf(down).join(',')}`;
+  throw badOption(why, fix);
+}
+
+/**
+ * Throws BAD_OPTION if a machine that does not respond is not among `named`. It may be running with
+ * the lost members, and would leave them for the recovered cluster when it learns of the recovery.
+ */
+export function refuseUnnamedMachines(map: ClusterMap, named: readonly string[]): void {
+  const silent = map.listDown().map((member) => map.nameOf(member));
+  const unnamed = silent.filter((name) => isFirstProcess({ name }) && !named.includes(name));
+  if (unnamed.length === 0) return;
+  const names = unnamed.sort().join(',');
+  const why = `recovery refused: these nodes do not respond either: ${names}`;
+  const fix =
+    `${ASK_OTHER_NODES} Start them, or add them to --lost if they are permanently dead. If they ` +
+    `are certainly stopped, and will return: --stopped ${names}`;
   throw badOption(why, fix);
 }
 

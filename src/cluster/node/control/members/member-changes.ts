@@ -75,6 +75,7 @@ import {
   refuseLiveDataCenters,
   refuseNeedlessRecovery,
   refuseSilentSurvivors,
+  refuseUnnamedMachines,
   surveyVoters,
 } from './loss-guard.ts';
 import { type LossReport, reportLoss, unconfirmedLossError } from './loss-report.ts';
@@ -158,6 +159,11 @@ export interface Confirmation {
 export interface LossConfirmation extends Confirmation {
   /** The keyspaces whose keys the operator gives up, because only lost data centers had them. */
   readonly discard?: readonly string[] | undefined;
+}
+
+export interface RecoveryConfirmation extends LossConfirmation {
+  /** The nodes that do not respond but stay members, because the operator knows them to be down. */
+  readonly stopped?: readonly string[] | undefined;
 }
 
 export interface DataCenterLoss extends LossReport {
@@ -382,9 +388,9 @@ export class MemberChanges {
    */
   async recover(
     names: readonly string[],
-    confirmation: LossConfirmation = {},
+    confirmation: RecoveryConfirmation = {},
   ): Promise<ChangeOutcome> {
-    const { discard, isConfirmed } = confirmation;
+    const { discard, isConfirmed, stopped = [] } = confirmation;
     const { members, topology } = this.#map;
     const machines = names.map((name) => this.#indexOfMachine(name));
     for (const index of machines) {
@@ -403,6 +409,7 @@ export class MemberChanges {
       return await this.#move(change, confirmation);
     }
     refuseNeedlessRecovery(this.#map, voters, names);
+    if (names.length > 0) refuseUnnamedMachines(this.#map, [...names, ...stopped]);
     const next = change(this.#map.topology);
     checkPlacementPossible(next, this.#map.topology.configured);
     if (!isConfirmed) await this.#refuseShortages(next, this.#moveCheck);
