@@ -101,6 +101,7 @@ export const CONDITION_CASES: readonly AlertCase[] = [
     after: '3h',
     series: {
       ...conditionSeries('requests-refused', 'n1', '1x5'),
+      'kvorum_serving{job="kvorum", instance="n1"}': '1x5',
       'kvorum_writes_served{job="kvorum", instance="n1", keys="all"}': '0x5',
     },
     fires: { KvorumKeysRefused: [{ ...JOB, ...critical }] },
@@ -182,6 +183,24 @@ export const ALERT_CASES: readonly AlertCase[] = [
       'kvorum_consumer_retention_seconds{job="kvorum", consumer="backup-0123abcd"}': '172800x60',
     },
     fires: { KvorumConsumerLags: [{ ...JOB, ...warning, consumer: 'stopped' }] },
+  },
+  {
+    name: 'each data center refuses the keyspace of the other',
+    after: '10m',
+    series: {
+      'kvorum_serving{job="kvorum", instance="n1"}': '1x60',
+      'kvorum_reads_served{job="kvorum", instance="n1", keys="all"}': '0x60',
+    },
+    fires: {},
+  },
+  {
+    name: 'a node stands by until its data center is added',
+    after: '10m',
+    series: {
+      'kvorum_serving{job="kvorum", instance="n4"}': '0x60',
+      'kvorum_healthy{job="kvorum", instance="n4"}': '1x60',
+    },
+    fires: {},
   },
   {
     name: 'two of three nodes are dead',

@@ -41,6 +41,7 @@ import type { Backup } from './backup.ts';
 import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { HealthCondition } from './conditions/condition.ts';
+import { describeRefusals, findRestrictions } from './conditions/keyspace-refusals.ts';
 import type { Outcome } from './control/decisions/controller.ts';
 import type { FirstDecision } from './control/decisions/first-decision.ts';
 import type { KeyspaceChanges } from './control/keyspaces/keyspace-changes.ts';
@@ -61,6 +62,7 @@ import {
   type MemberView,
   NOTHING_SERVED,
   type ServedRequests,
+  type ServedToClients,
   servedRequests,
 } from './served-requests.ts';
 import type { ServerLink } from './server-link.ts';
@@ -272,10 +274,21 @@ export class Node implements Store {
     return this.#map.time.isSynchronized;
   }
 
-  /** Returns which client requests currently succeed on the nodes of this data center. */
+  /** Returns which requests of this data center find their quorums. */
   served(): ServedRequests {
     if (this.foreignClusters.isSuspended) return NOTHING_SERVED;
     return servedRequests(this.#map.topology, this.#viewMembers());
+  }
+
+  /** Returns which requests of this node's clients succeed. */
+  servedToClients(): ServedToClients {
+    if (this.foreignClusters.isSuspended) return NOTHING_SERVED;
+    const map = this.#map;
+    const restrictions = findRestrictions(map, this.limits);
+    const served = servedRequests(map.topology, { ...this.#viewMembers(), restrictions });
+    const refusals = describeRefusals(map, restrictions);
+    const hasQuorum = served.hasQuorum || this.served().hasQuorum;
+    return { ...served, hasQuorum, ...(refusals.length > 0 && { refusals }) };
   }
 
   /** Describes the data centers, if there are several. */

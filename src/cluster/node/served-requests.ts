@@ -2,7 +2,8 @@
 // enough live primaries of a key; writes need enough live nodes whose disks accept writes. The
 // mergeable commands of an active-active keyspace need the same, and a primary in the client's data
 // center. All other commands need a majority of the primaries. Readiness, `kvorum status`, the
-// metrics and the Redis server all use these functions, so they always agree.
+// metrics and the Redis server all use these functions, so they always agree. The health of the
+// cluster and `safe-to-stop` judge the quorums alone, without the restrictions of one node.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { sumOf } from '../../base/lists/sums.ts';
@@ -15,6 +16,7 @@ import {
   defaultRequirement,
   isMet,
   isMetBy,
+  mayCountRebuilding,
   type QuorumRequirement,
 } from '../../dynamo/protocol/quorum-requirement.ts';
 import type { PreferenceList } from '../../dynamo/ring/preference-list.ts';
@@ -63,6 +65,26 @@ export interface MemberView {
   isAlive(member: MemberIndex): boolean;
   /** Whether the disk of a live member accepts writes. */
   acceptsWrites(member: MemberIndex): boolean;
+  /**
+   * If present, the view is that of a client, for which a keyspace also counts as refused if its
+   * levels are impossible in `home`. Otherwise such a keyspace is left out.
+   */
+  readonly restrictions?: Restrictions;
+}
+
+/** What keeps requests from succeeding although enough replicas are up. */
+export interface Restrictions {
+  /** See ClusterView.isOverruled(). */
+  isOverruled(keyspace: Keyspace): boolean;
+  /** Whether writes get OOM. */
+  isFull(keyspace: Keyspace): boolean;
+  isRebuilding(member: MemberIndex): boolean;
+}
+
+/** What the clients of a node get. `hasQuorum` still refers to the replicas alone. */
+export interface ServedToClients extends ServedRequests {
+  /** Why keyspaces are refused regardless of their quorums; absent if none is. */
+  readonly refusals?: readonly string[];
 }
 
 export function servedRequests(topology: PlacedTopology, view: MemberView): ServedRequests {
@@ -123,6 +145,13 @@ function mergeExtents(parts: readonly Extent[]): Extent {
   return parts.every((part) => part === 'none') ? 'none' : 'some';
 }
 
+interface Replicas {
+  readonly keyspace: Keyspace;
+  readonly list: PreferenceList;
+  /** The primaries whose responses count. */
+  readonly counted: readonly MemberIndex[];
+}
+
 /** Collects, for each preference list, whether each kind of request succeeds. */
 class Outcomes {
   hasWriteQuorum = true;
@@ -135,34 +164,56 @@ class Outcomes {
   }
 
   add(layout: Layout, keyspace: Keyspace, view: MemberView): void {
-    const readRequirement = defaultRequirement(keyspace, 'R', view.home);
-    const writeRequirement = defaultRequirement(keyspace, 'W', view.home);
-    const needed = majority(keyspace.n);
+    if (view.restrictions !== undefined && keyspace.isDropped) return;
     for (const list of layout.listsOf(keyspace)) {
-      // Only primaries count for reads: a fallback has only what was written since it took over,
-      // and cannot tell whether older data exists.
-      const alive = list.primaries.filter((member) => view.isAlive(member));
-      const hasWriteQuorum =
-        writeRequirement !== undefined && isMetBy(writeRequirement, alive, view);
-      if (readRequirement !== undefined) {
-        const isServed = isMetBy(readRequirement, alive, view);
-        this.#strings.reads.push(isServed);
-        if (keyspace.isActiveActive) this.#mergeable.reads.push(isServed);
-        // A read that the replicas cannot confirm runs on the leader, which waits as for a write.
-        const isConfirmed = isServed && canConfirmReads(readRequirement, needed);
-        this.#majority.reads.push(alive.length >= needed && (isConfirmed || hasWriteQuorum));
+      for (const counted of listCountedPrimaries(keyspace, list, view)) {
+        const replicas = { keyspace, list, counted };
+        this.#addReads(replicas, view);
+        this.#addWrites(replicas, view);
       }
-      if (writeRequirement === undefined) continue;
-      const isServed = isWritable(keyspace, list, writeRequirement, view);
-      const writable = alive.filter((member) => view.acceptsWrites(member));
-      this.#strings.writes.push(isServed);
-      if (keyspace.isActiveActive) {
-        const isNear = (member: MemberIndex) => view.dataCenterOf(member) === view.home;
-        this.#mergeable.writes.push(isServed && writable.some(isNear));
-      }
-      this.#majority.writes.push(isServed && writable.length >= needed);
-      this.hasWriteQuorum &&= hasWriteQuorum;
     }
+  }
+
+  /**
+   * Only primaries count for reads: a fallback has only what was written since it took over, and
+   * cannot tell whether older data exists.
+   */
+  #addReads({ keyspace, counted }: Replicas, view: MemberView): void {
+    const need = defaultRequirement(keyspace, 'R', view.home);
+    if (need === undefined && view.restrictions === undefined) return;
+    const isAllowed = !view.restrictions?.isOverruled(keyspace);
+    const isServed = isAllowed && need !== undefined && isMetBy(need, counted, view);
+    this.#strings.reads.push(isServed);
+    if (keyspace.isActiveActive) this.#mergeable.reads.push(isServed);
+    const needed = majority(keyspace.n);
+    const isConfirmed =
+      isServed &&
+      need.every((clause) => {
+        // A quorum within one data center may lack a majority (log/leader/replica-reads/).
+        if (clause.dataCenter === undefined) return true;
+        return clause.needed >= needed && countInClause(view, counted, clause) >= clause.needed;
+      });
+    // A read that the replicas cannot confirm runs on the leader, which waits as for a write.
+    const isLed = isMetBy(defaultRequirement(keyspace, 'W', view.home) ?? [], counted, view);
+    this.#majority.reads.push(isAllowed && counted.length >= needed && (isConfirmed || isLed));
+  }
+
+  #addWrites({ keyspace, list, counted }: Replicas, view: MemberView): void {
+    const { restrictions } = view;
+    const need = defaultRequirement(keyspace, 'W', view.home);
+    if (need === undefined && restrictions === undefined) return;
+    const isAllowed = !restrictions?.isOverruled(keyspace) && !restrictions?.isFull(keyspace);
+    // A leader needs only its majority for a client whose data center has no copies.
+    const hasCopies = isAllowed && (need === undefined || isWritable(keyspace, list, need, view));
+    const isServed = hasCopies && need !== undefined;
+    const writable = counted.filter((member) => view.acceptsWrites(member));
+    this.#strings.writes.push(isServed);
+    if (keyspace.isActiveActive) {
+      const isNear = (member: MemberIndex) => view.dataCenterOf(member) === view.home;
+      this.#mergeable.writes.push(isServed && writable.some(isNear));
+    }
+    this.#majority.writes.push(hasCopies && writable.length >= majority(keyspace.n));
+    this.hasWriteQuorum &&= isMetBy(need ?? [], counted, view);
   }
 
   summarize(): ServedCommands {
@@ -174,15 +225,23 @@ class Outcomes {
   }
 }
 
-function extentsOf({ reads, writes }: Record<keyof Extents, readonly boolean[]>): Extents {
-  return { reads: extentOf(reads), writes: extentOf(writes) };
+/**
+ * Returns the sets of live primaries that count for the slots of a list. A rebuilding member counts
+ * only for the slots that it has copied, unless quorum-reader.ts has nobody else to wait for.
+ */
+function listCountedPrimaries(
+  keyspace: Keyspace,
+  { primaries }: PreferenceList,
+  view: MemberView,
+): (readonly MemberIndex[])[] {
+  const alive = primaries.filter((member) => view.isAlive(member));
+  if (view.restrictions === undefined || alive.length === primaries.length) return [alive];
+  const rebuilt = alive.filter((member) => !view.restrictions?.isRebuilding(member));
+  return mayCountRebuilding(alive.length - rebuilt.length, keyspace) ? [alive] : [alive, rebuilt];
 }
 
-/** A quorum within one data center may lack a majority (log/leader/replica-reads/). */
-function canConfirmReads(need: QuorumRequirement, majorityCount: number): boolean {
-  return need.every(
-    ({ dataCenter, needed }) => dataCenter === undefined || needed >= majorityCount,
-  );
+function extentsOf({ reads, writes }: Record<keyof Extents, readonly boolean[]>): Extents {
+  return { reads: extentOf(reads), writes: extentOf(writes) };
 }
 
 function extentOf(served: readonly boolean[]): Extent {

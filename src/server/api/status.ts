@@ -25,7 +25,13 @@ const ServedCommands = {
 };
 
 /** The extents cover keys of all types. The parts are present only if they differ. */
-const Served = { ...Extents, ...ServedCommands };
+const Served = {
+  ...Extents,
+  ...ServedCommands,
+  refusals: optional(
+    Type.Array(text(), { description: 'Why this node refuses keyspaces that have their quorums.' }),
+  ),
+};
 
 export const HealthResponse = Type.Object({ isAlive: boolean(), node: text() });
 

@@ -4,7 +4,7 @@
 import type { HealthCondition } from '../../cluster/node/conditions/condition.ts';
 import type { MemberChanges } from '../../cluster/node/control/members/member-changes.ts';
 import type { NodeMetrics } from '../../cluster/node/metrics.ts';
-import type { ServedRequests } from '../../cluster/node/served-requests.ts';
+import type { ServedRequests, ServedToClients } from '../../cluster/node/served-requests.ts';
 import type { ClusterInfo, DataCenterStatus } from '../../cluster/node/status.ts';
 import type { Store } from '../../cluster/node/store.ts';
 import type { RespServerInfo } from '../../redis/server-state/server-state.ts';
@@ -59,6 +59,7 @@ export interface ObservedNode {
   readonly cluster: ClusterInfo;
   metrics(): NodeMetrics;
   served(): ServedRequests;
+  servedToClients(): ServedToClients;
   /** Returns the data centers, or none if the cluster has only one. */
   dataCenters(): readonly DataCenterStatus[];
   conditions(): readonly HealthCondition[];

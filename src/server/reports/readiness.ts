@@ -4,7 +4,7 @@
 import {
   NOTHING_SERVED,
   reportExtents,
-  type ServedRequests,
+  type ServedToClients,
 } from '../../cluster/node/served-requests.ts';
 import type { ReadinessResponse } from '../api/status.ts';
 import type { ObservedNode, ProcessView } from './process-view.ts';
@@ -28,18 +28,19 @@ export function readinessOf(
   const own = view.stage();
   const stage = own === 'serving' && view.machine?.isStarting ? 'starting' : own;
   const node = view.running();
-  const served = node?.served() ?? NOTHING_SERVED;
+  const served: ServedToClients = node?.servedToClients() ?? NOTHING_SERVED;
   const reason =
     node === undefined || stage !== 'serving'
       ? `this node is ${stage}`
       : findReasonToRefuse(node, served, kinds);
-  const { hasQuorum } = served;
-  return { isReady: reason === undefined, stage, hasQuorum, ...reportExtents(served), reason };
+  const { hasQuorum, refusals } = served;
+  const extents = { ...reportExtents(served), ...(refusals && { refusals: [...refusals] }) };
+  return { isReady: reason === undefined, stage, hasQuorum, ...extents, reason };
 }
 
 function findReasonToRefuse(
   node: ObservedNode,
-  served: ServedRequests,
+  served: ServedToClients,
   kinds: readonly RequestKind[],
 ): string | undefined {
   if (!served.hasQuorum && node.addressGuard.isMeetingMembers) {
@@ -47,7 +48,7 @@ function findReasonToRefuse(
   }
   if (kinds.some((kind) => served[kind] !== 'none')) return node.findReasonToYield()?.problem;
   const why = served.hasQuorum
-    ? 'the disks of too many nodes are full or unusable'
+    ? (served.refusals?.join('; ') ?? 'the disks of too many nodes are full or unusable')
     : explainMissingQuorum(node);
   return `${kinds.join(' and ')} are refused: ${why}`;
 }

@@ -14,10 +14,13 @@ groups:
   - name: kvorum
     rules:
       # One node that refuses requests may be cut off, so this rule needs all nodes to agree.
+      # A serving node without the condition has its quorums, and refuses a keyspace for other reasons.
       - alert: KvorumKeysRefused
         expr: >-
-          max by (job) (kvorum_reads_served{keys="all"}) == 0
-          or max by (job) (kvorum_writes_served{keys="all"}) == 0
+          (max by (job) (kvorum_reads_served{keys="all"}) == 0
+          or max by (job) (kvorum_writes_served{keys="all"}) == 0)
+          unless on (job) (kvorum_serving == 1
+          unless on (job, instance) kvorum_condition{kind="requests-refused"})
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -226,8 +229,9 @@ groups:
           summary: "{{ $labels.instance }} does not respond to scrapes."
           remedy: Run kvorum status on another node. If the node is down there too, restart or replace it.
           docs: docs/operating/scale.md#replacing-a-dead-node
+      # A healthy node that is not ready waits for its data center to be added.
       - alert: KvorumNodeNotServing
-        expr: kvorum_serving == 0
+        expr: kvorum_serving == 0 unless on (job, instance) kvorum_healthy == 1
         for: 1m
         labels: { severity: critical }
         annotations:

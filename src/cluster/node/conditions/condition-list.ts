@@ -24,6 +24,7 @@ import {
 import { findAwayDataCenters, findLaggingDataCenters } from './data-center-conditions.ts';
 import { findFullKeyspaces } from './full-keyspaces.ts';
 import { withIndexName } from './index-conditions.ts';
+import { findDataCenterWithoutCopies } from './keyspace-refusals.ts';
 import type { OwnConditions } from './own-conditions.ts';
 import { describeReported, findReported, listReported } from './reported-conditions.ts';
 
@@ -91,12 +92,14 @@ export class ConditionList {
   }
 
   /**
-   * Returns the condition because of which clients should leave this machine. There is none if no
-   * other machine of its data center is ready for them, because the clients of a local load
-   * balancer would then lose what still works.
+   * Returns the condition because of which clients should leave this machine. An unusable disk is
+   * none if no other machine of its data center is ready for them, because the clients of a local
+   * load balancer would then lose what still works.
    */
   findReasonToYield(): HealthCondition | undefined {
     const { map } = this.#sources;
+    const withoutCopies = findDataCenterWithoutCopies(map);
+    if (withoutCopies !== undefined) return withoutCopies;
     const findOn = (member: MemberIndex) => {
       const kind = findReported(map.loadOf(member), 'yieldsClients');
       return kind && describeReported(kind, map.nameOf(member));

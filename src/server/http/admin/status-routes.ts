@@ -65,7 +65,7 @@ async function statusPage(node: RunningNode, view: NodeView) {
   const status = node.cluster.status();
   const { consumers, engine, sync, slotsRebuilding } = node.metrics();
   const { isInMinority, moves, partitions } = node.members.report();
-  const served = node.served();
+  const served = node.servedToClients();
   const conditions = node.conditions();
   const dataCenters = node.dataCenters();
   const names = new Map(status.members.map(({ id, name }) => [id, name]));
@@ -78,7 +78,8 @@ async function statusPage(node: RunningNode, view: NodeView) {
     isServing: status.isServing,
     hasQuorum: served.hasQuorum,
     ...reportExtents(served),
-    verdict: judgeHealth(conditions, served),
+    refusals: served.refusals,
+    verdict: judgeHealth(conditions, node.served()),
     conditions: conditions.map((each) => ({ ...each, severity: severityOf(each) })),
     members: status.members,
     dataCenters: dataCenters.length === 0 ? undefined : dataCenters,

@@ -193,7 +193,9 @@ function formatDataCenters(members: StatusPage['members']): string {
   return ` (${counts.join(', ')})`;
 }
 
-function areAllServed({ isServing, reads, writes }: StatusPage): boolean {
+/** The refusals of one node leave the quorums of the cluster intact, and may be intended. */
+function areAllServed({ conditions, isServing, reads, refusals, writes }: StatusPage): boolean {
+  if (refusals !== undefined) return !conditions.some(({ kind }) => kind === 'requests-refused');
   return isServing && reads === 'all' && writes === 'all';
 }
 
@@ -217,6 +219,7 @@ export function healthLines(page: StatusPage): string[] {
     styled(verdict === 'healthy' ? 'green' : faultColor, headline, process.stdout),
     ...migrationLines(page),
     ...rebuildLines(page),
+    ...(page.refusals ?? []).map((why) => `  ${page.self.name} refuses requests, because ${why}`),
     ...conditions.map((each) => {
       return styled(COLORS[each.severity], `  ${formatCondition(each)}`, process.stdout);
     }),
