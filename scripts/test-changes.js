@@ -1,7 +1,8 @@
 // Chooses the tests of `npm test -- --changed`. For each folder with a changed file, they are:
 //
 //   own tests      the quick tests in the folder, and in its namesake below sim/tests/
-//   related tests  the nearest further quick tests that load a changed file of the folder
+//   related tests  the nearest further quick tests that load a changed file of the folder, and the
+//                  long test of a changed module that has no quick test
 //   killers        the single tests that kill the mutants of the folder, also those of long files
 //
 // The choice depends only on the source, so a change gets the same tests on every machine.
@@ -102,7 +103,11 @@ export function selectTests(changedFiles, { sources, mutants }) {
     const hasSubject = changed.some((file) => !file.endsWith('.test.ts'));
     const own = tests.filter((test) => (hasSubject ? isOwn(test) : changed.includes(test)));
     const further = nearest.filter((test) => isQuick(test) && !own.includes(test));
-    const related = [...further.slice(0, RELATED_TESTS_MAX), ...indirect.filter(isQuick)];
+    const related = [
+      ...present.flatMap((file) => findOnlyLongTest(file, sources) ?? []),
+      ...further.slice(0, RELATED_TESTS_MAX),
+      ...indirect.filter(isQuick),
+    ];
     const killers = mutants
       .filter(({ file }) => posix.dirname(file) === folder)
       .map(({ killer }) => killer)
@@ -111,9 +116,11 @@ export function selectTests(changedFiles, { sources, mutants }) {
     return {
       folder,
       own: own.filter(isQuick),
-      related: [...new Set(related)].filter((test) => !own.includes(test)),
+      related: [...new Set(related)].filter((test) => !(isQuick(test) && own.includes(test))),
       killers: uniqueKillers(killers),
-      slow: [...new Set([...own, ...named, ...indirect])].filter((test) => !isQuick(test)),
+      slow: [...new Set([...own, ...named, ...indirect])].filter((test) => {
+        return !isQuick(test) && !related.includes(test);
+      }),
     };
   });
   const chosen = folders.flatMap(({ own, related }) => [...own, ...related]);
@@ -133,7 +140,7 @@ export function describeSelection({ folders }) {
     return [
       `── ${folder}/${isUntested ? ' has no quick test' : ''}`,
       ...list('its quick tests', own),
-      ...list('related quick tests', related),
+      ...list('related tests', related),
       ...list('the killers of its mutants', named),
       ...list('NOT run, because they are slow (npm test -- FILE)', slow),
     ];
@@ -204,6 +211,11 @@ function countSharedFolders(one, other) {
 /** Returns the folder whose code a test file tests. */
 function subjectOf(test) {
   return posix.dirname(test).replace(/^sim\/tests\//, 'src/');
+}
+
+function findOnlyLongTest(file, sources) {
+  const [quick, long] = ['.test.ts', '.long.test.ts'].map((end) => file.replace(/\.ts$/, end));
+  return file.startsWith('src/') && !sources.has(quick) && sources.has(long) ? long : undefined;
 }
 
 function isIndirectTest(test, file) {

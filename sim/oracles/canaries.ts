@@ -346,7 +346,7 @@ function withoutPurge(message: Message): Message {
   return { ...message, request: { kind: 'count-keys', keyspace, slots } };
 }
 
-/** Makes a node omit purge watermarks for absent keys. Used by tombstone-gc.test.ts. */
+/** Makes a node omit purge watermarks for absent keys. Used by tombstone-gc.long.test.ts. */
 export function hidingWatermarks(host: Host): Host {
   return tampering(host, { say: withoutWatermark });
 }

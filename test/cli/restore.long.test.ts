@@ -1,6 +1,6 @@
 // Tests which keys `kvorum restore` changes in a cluster that has data: against a model, and
-// through the options of the command line. cluster/keyspace/restore/restore-expiries.test.ts has
-// the races.
+// through the options of the command line. cluster/keyspace/restore/restore-expiries.long.test.ts
+// has the races.
 
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
 import { join } from 'node:path';

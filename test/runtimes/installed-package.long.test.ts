@@ -15,12 +15,15 @@ import { untilNothingIsLeft } from '../support/leftovers.ts';
 import { requires, toolPath } from '../support/tools.ts';
 
 /** These tests run on the Node.js of the runner, against nodes of the package. */
-const CLIENT_TESTS = ['test/runtimes/served-runtime.test.ts', 'test/differential/commands.test.ts'];
+const CLIENT_TESTS = [
+  'test/runtimes/served-runtime.long.test.ts',
+  'test/differential/commands.test.ts',
+];
 /** The release suite adds these tests. */
 const FURTHER_CLIENT_TESTS = [
   'test/differential/bytes-in-replies.test.ts',
-  'test/differential/keyspace-events.test.ts',
-  'test/differential/pubsub.test.ts',
+  'test/differential/keyspace-events.long.test.ts',
+  'test/differential/pubsub.long.test.ts',
   'test/clients/job-features.long.test.ts',
 ];
 const OTHER_RUNTIMES = [

@@ -82,7 +82,7 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'a purge waits for the hints of fallbacks that are up',
     ],
     [
-      'sim/tests/dynamo/replication/tombstone-gc/tombstone-gc.test.ts',
+      'sim/tests/dynamo/replication/tombstone-gc/tombstone-gc.long.test.ts',
       'a disk restored from before the delete does not resurrect the value',
     ],
   ],

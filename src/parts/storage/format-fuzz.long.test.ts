@@ -1,6 +1,6 @@
 // Fuzzes the parser of every file format with mutated data that passes the checksums. Each parser
 // must return a result or throw one of its documented error codes, within bounded memory.
-// directory-fuzz.test.ts mutates whole files, which invalidates their checksums.
+// directory-fuzz.long.test.ts mutates whole files, which invalidates their checksums.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

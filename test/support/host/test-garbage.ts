@@ -1,4 +1,4 @@
-// A program for heap-governor.test.ts. It allocates buffers as a busy node does, and prints by
+// A program for heap-governor.long.test.ts. It allocates buffers as a busy node does, and prints by
 // how many MiB its resident memory has grown. The argument `governed` starts the governor.
 
 import { setImmediate } from 'node:timers/promises';

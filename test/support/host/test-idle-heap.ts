@@ -1,5 +1,5 @@
-// A program for heap-governor.test.ts. It spends an hour of mocked time under a light load, then
-// becomes idle, and prints the size of its heap in MiB after each stage.
+// A program for heap-governor.long.test.ts. It spends an hour of mocked time under a light load,
+// then becomes idle, and prints the size of its heap in MiB after each stage.
 
 import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,5 +1,5 @@
-// A program for heap-governor.test.ts. It turns old objects into garbage under a steady traffic,
-// and prints the kinds of the first full collections.
+// A program for heap-governor.long.test.ts. It turns old objects into garbage under a steady
+// traffic, and prints the kinds of the first full collections.
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';

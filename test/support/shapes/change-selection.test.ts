@@ -23,6 +23,8 @@ const IMPORTS = {
   'src/dynamo/ring/ring.test.ts': [RING],
   'src/dynamo/ring/ring.long.test.ts': [RING],
   'src/dynamo/ring/slots/slots.test.ts': [],
+  'src/parts/tree.ts': [],
+  'src/parts/tree.long.test.ts': ['src/parts/tree.ts'],
   'src/server/status.test.ts': [RING],
   'sim/cluster.ts': [ROUTER],
   'sim/tests/dynamo/ring/moves.test.ts': ['sim/cluster.ts'],
@@ -70,6 +72,10 @@ test('a change runs the quick tests of its folder, its importers and the killers
 
 test('a folder without tests gets the tests of its layer that load it', () => {
   deepEqual(selectFor(ROUTER), { files: ['sim/tests/log/raft/votes.test.ts'], killers: [] });
+});
+
+test('a module without a quick test gets its long test', () => {
+  deepEqual(selectFor('src/parts/tree.ts').files, ['src/parts/tree.long.test.ts']);
 });
 
 test('a changed test runs alone, and a deleted file selects the tests of its folder', () => {
