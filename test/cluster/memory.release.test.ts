@@ -1,6 +1,7 @@
 // Tests that `--memory` bounds the process: peak resident memory stays within the setting plus the
 // documented constant, under ordinary loads and faults, with a small and a large setting.
 
+import { randomBytes, randomInt } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import { QUEUED_BYTES_MAX } from '../../src/base/host/network/outgoing-connection.ts';
@@ -72,3 +73,27 @@ for (const memoryMib of [32, 512]) {
     check('rebuild');
   });
 }
+
+test('--memory bounds nodes whose index lags behind the writes', requires('linux'), async (t) => {
+  const cluster = await startCluster({ nodes: 3, flags: ['--memory', '128mb'], owner: t });
+  const create = 'FT.CREATE docs SCHEMA kind TAG price NUMERIC text TEXT'.split(' ');
+  const once = { count: 1, connections: 1, depth: 1 };
+  await runLoad(cluster.nodes[0] as RunningNode, { ...once, commandAt: () => create });
+  const write = () => {
+    const text = Array.from({ length: 20 }, () => `w${randomInt(5_000)}`).join(' ');
+    const indexed = ['kind', `k${randomInt(20)}`, 'price', `${randomInt(1_000)}`, 'text', text];
+    return ['HSET', `doc:${randomInt(20_000)}`, ...indexed, 'padding', randomBytes(900)];
+  };
+  const query = () => ['FT.SEARCH', 'docs', `@kind:{k${randomInt(20)}}`];
+  const writing = Promise.all(
+    cluster.nodes.map((node) => {
+      return runLoad(node, { count: 25_000, connections: 13, depth: 50, commandAt: write });
+    }),
+  );
+  let isWriting = true;
+  const searching = cluster.nodes.map(async (node) => {
+    while (isWriting) await runLoad(node, { count: 9, connections: 3, depth: 1, commandAt: query });
+  });
+  await Promise.all([writing.finally(() => (isWriting = false)), ...searching]);
+  t.diagnostic(checkPeaks(cluster.nodes, 128 * MIB));
+});

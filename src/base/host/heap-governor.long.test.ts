@@ -17,6 +17,9 @@ const MARKING_PROGRAM = fileURLToPath(
 const SHARING_PROGRAM = fileURLToPath(
   new URL('../../../test/support/host/test-shared-memory.ts', import.meta.url),
 );
+const YOUNG_PROGRAM = fileURLToPath(
+  new URL('../../../test/support/host/test-young-growth.ts', import.meta.url),
+);
 
 function runNode(args: readonly string[]): Promise<{ readonly stdout: string }> {
   return promisify(execFile)(process.execPath, args);
@@ -41,6 +44,12 @@ test('the heap governor frees unused buffers sooner than V8 does on its own', as
 test('the heap governor lets each marking finish without a forced pause', async () => {
   const { stdout } = await runNode([...HEAP_FLAGS, MARKING_PROGRAM]);
   deepEqual(new Set(JSON.parse(stdout)), new Set(['incremental']), stdout);
+});
+
+test('the young generation stays small until the governor lets it grow', async () => {
+  const { stdout } = await runNode([...HEAP_FLAGS, YOUNG_PROGRAM]);
+  const { paused, governed } = JSON.parse(stdout);
+  ok(paused <= 8 && governed > paused, stdout);
 });
 
 test('released shared memory returns to the system, although the threads are idle', async () => {

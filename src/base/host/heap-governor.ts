@@ -11,8 +11,8 @@
 // pipelines much of a small young generation survives a collection and must be copied.
 //
 // malloc keeps most of the memory that was once in use, so these peaks add up. The governor can
-// only stop the young generation from growing. Loading the modules leaves it at 32 MiB (64 MiB when
-// they run from source), until the heap is shrunk (heap-shrinker.ts).
+// only stop the young generation from growing. Loading the modules would leave it at up to 64 MiB
+// for as long as the node is busy, so a node stops its growth before it loads them.
 //
 // The process starts with the flags of bin/start-settings.js. Without them there is no gc(), so the
 // governor can only start markings, and the node takes more memory and processor time.
@@ -101,6 +101,26 @@ const JOB_THREAD: Policy = {
 
 let governor: HeapGovernor | undefined;
 let uncheckedBytes = 0;
+let mayYoungGrow = true;
+
+/**
+ * Sets the only flag of V8 that changes while a node runs. `--max-semi-space-size` cannot replace
+ * it, because that size follows neither the traffic nor the resource limits of other threads.
+ *
+ * The change is safe. In V8 14.6, only Heap::ExpandNewSpaceSize() acts on the factor. It reads
+ * that integer once, during a pause, and grows the space if the product exceeds the present size.
+ * Nothing else is derived from the factor, and both values are valid for any thread at any time.
+ */
+function allowYoungGrowth(mayGrow: boolean): void {
+  if (mayGrow === mayYoungGrow) return;
+  mayYoungGrow = mayGrow;
+  setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);
+}
+
+/** Keeps the young generation at its present size until governMainHeap() takes over. */
+export function pauseYoungGrowth(): void {
+  allowYoungGrowth(false);
+}
 
 /** Starts the governor. Call it once on the main thread of a node, before other threads start. */
 export function governMainHeap(memoryBytes = SMALL_NODE_BYTES): void {
@@ -181,7 +201,6 @@ class HeapGovernor {
   #second = { endMs: 0, trafficBytes: 0 };
   #wasHeavy = false;
   #lullEndMs = 0;
-  #mayYoungGrow = true;
   #totals = getHeapStatistics();
   #spaces = measureSpaces();
 
@@ -205,7 +224,8 @@ class HeapGovernor {
     this.#measure();
     const bufferBytes = this.#totals.external_memory;
     const heap = this.#spaces;
-    if (servesRequests) this.#limitYoungGeneration(heap.semiSpaceBytes, current);
+    // The reported size is a power of two minus the page headers.
+    if (servesRequests) allowYoungGrowth(heap.semiSpaceBytes < 0.75 * current.semiSpaceBytes);
     this.#survivingBytes = Math.min(this.#survivingBytes, bufferBytes);
     const retainedBytes = this.#survivingBytes + heap.oldBytes;
     this.#liveBytes = Math.min(this.#liveBytes, retainedBytes);
@@ -254,22 +274,6 @@ class HeapGovernor {
     const wasResized = totals.total_heap_size !== this.#totals.total_heap_size;
     if (wasCollected || wasResized) this.#spaces = measureSpaces();
     this.#totals = totals;
-  }
-
-  /**
-   * Sets the only flag of V8 that changes while a node runs. `--max-semi-space-size` cannot replace
-   * it, because that size follows neither the traffic nor the resource limits of other threads.
-   *
-   * The change is safe. In V8 14.6, only Heap::ExpandNewSpaceSize() acts on the factor. It reads
-   * that integer once, during a pause, and grows the space if the product exceeds the present size.
-   * Nothing else is derived from the factor, and both values are valid for any thread at any time.
-   */
-  #limitYoungGeneration(semiSpaceBytes: number, policy: Policy): void {
-    // The reported size is a power of two minus the page headers.
-    const mayGrow = semiSpaceBytes < 0.75 * policy.semiSpaceBytes;
-    if (mayGrow === this.#mayYoungGrow) return;
-    this.#mayYoungGrow = mayGrow;
-    setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);
   }
 
   #collectYoung(): void {

@@ -9,6 +9,11 @@ import type { SearchDependencies } from './search-context.ts';
 
 /** Below this size, no map of an index can reach the limit of V8, which is 2^24 entries. */
 const HEAP_BYTES_MAX = 2.5e9;
+/**
+ * The heap governor allows this much garbage for each live byte of a large heap, and writes to the
+ * documents produce that garbage. It counts against --memory, but not against the indexes' share.
+ */
+const OLD_GARBAGE_SHARE = 1 / 3;
 
 interface Usage {
   memoryBytes: number;
@@ -81,6 +86,7 @@ export class IndexMemory {
     this.#total.heapBytes += heapBytes - counted.heapBytes;
     counted.memoryBytes = memoryBytes;
     counted.heapBytes = heapBytes;
-    this.#dependencies.engine.memory.setSearchUsage(this.#total.memoryBytes);
+    const garbageBytes = Math.floor(OLD_GARBAGE_SHARE * this.#total.heapBytes);
+    this.#dependencies.engine.memory.setSearchUsage(this.#total.memoryBytes + garbageBytes);
   }
 }

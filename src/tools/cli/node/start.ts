@@ -6,6 +6,7 @@ import { isatty } from 'node:tty';
 import { fileURLToPath } from 'node:url';
 import { type Command, Option } from 'commander';
 import { badOption, KvorumError } from '../../../base/errors.ts';
+import { pauseYoungGrowth } from '../../../base/host/heap-governor.ts';
 import {
   withoutRunnerFlags,
   withoutRunnerVariables,
@@ -133,6 +134,7 @@ async function runServer(flags: Record<string, unknown>, dev: DevHooks | undefin
   }
   if (place === undefined) runAsDataOwner(config);
   // The supervisor saves memory by not loading the code of a node.
+  pauseYoungGrowth();
   const { runNode } = await import('./run-node.ts');
   await runNode(
     place === undefined ? config : processConfig(config, place),

@@ -71,7 +71,7 @@ export async function warmUp(options: WarmUpOptions): Promise<boolean> {
       end.abort();
     };
     watch().catch(() => end.abort());
-    // Loading the modules has left a large young generation, which a light load does not need.
+    // A compaction now frees the garbage of loading the modules, and discards no optimized code.
     shrinkHeap();
     const counts = { requests: 0, errorReplies: 0 };
     const rehearsal = rehearse({ rounds: ROUNDS, signal: end.signal, counts });

@@ -183,6 +183,14 @@ test('the memtables make room for an index, and grow again after it is dropped',
   deepEqual([partsOf().memtables, partsOf().search], [before, 0]);
 });
 
+test('the budget counts the garbage that the heap of an index adds', async () => {
+  const { nodeOf, figuresOf, fill, find } = await beginSearch(1);
+  await fill(100);
+  await find('n1');
+  const { search } = nodeOf('n1').metrics().engine.memoryByPart;
+  equal(search, Math.floor((4 * figuresOf('n1').memoryBytes) / 3));
+});
+
 test('the memory limit stops the indexing of one document with many terms', async (t) => {
   const storage = { memoryBytes: 6 * 1024 * 1024 };
   const { scenario, figuresOf } = await beginSearch(3, { storage });
