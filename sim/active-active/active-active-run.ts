@@ -13,6 +13,7 @@ import { ACTIVE_ACTIVE } from '../../src/dynamo/protocol/keyspace.ts';
 import type { CommandSet } from '../../src/server/resp/connection/pipeline.ts';
 import { type ClusterOptions, TINY_STORAGE } from '../cluster/cluster.ts';
 import { RedisDataCenters } from '../cluster/data-centers.ts';
+import { AnnouncedWrites } from '../data-centers/announced-writes.ts';
 import { type Layout, parseLayout } from '../data-centers/plan.ts';
 import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
 import {
@@ -94,6 +95,7 @@ class ActiveActiveRun {
   readonly #faults: Faults;
   readonly #findings: Findings<Rule>;
   readonly #workload: ActiveActiveWorkload;
+  readonly #announced: AnnouncedWrites;
   #roundCount = 0;
   #areClocksRight = true;
 
@@ -141,6 +143,9 @@ class ActiveActiveRun {
       this.#profile,
     );
     this.#findings = new Findings(world);
+    this.#announced = new AnnouncedWrites(this.#sim, (text) => {
+      this.#findings.add('overtaken write', text);
+    });
     this.#workload = new ActiveActiveWorkload(this.#sim, (rule, text) => {
       this.#findings.add(rule, text);
     });
@@ -189,6 +194,7 @@ class ActiveActiveRun {
 
   async #playCut(): Promise<void> {
     const { world } = this.#sim;
+    const endAnnouncements = await world.settle(this.#announced.follow(this.#sites));
     const round = this.#beginRound();
     const cutMs = this.#random.pick(CUTS_MS);
     const site = this.#random.pick(this.#sites);
@@ -197,6 +203,7 @@ class ActiveActiveRun {
     world.after(CONNECTED_MS, 'cut', () => this.#cutOff(site));
     world.after(CONNECTED_MS + cutMs, 'heal', () => world.network.healAll());
     await world.settle(this.#workload.run(round, this.#sites, cutMs + 2 * CONNECTED_MS));
+    endAnnouncements();
   }
 
   async #playFaults(): Promise<void> {

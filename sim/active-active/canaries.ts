@@ -55,6 +55,10 @@ export const CANARIES: Readonly<Record<Rule, Canary>> = {
     name: 'a mergeable command needs a majority',
     commands: answer(/^ZINCRBY /, error('CLUSTERDOWN no majority')),
   },
+  'overtaken write': {
+    name: 'a key is announced before it is written',
+    commands: rewrite(/^(PUBLISH \S+ announced:\d+)/, '$1-next'),
+  },
 };
 
 /** Answers the matching commands without running them. */

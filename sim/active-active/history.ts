@@ -16,7 +16,8 @@ export type Rule =
   | 'not purged'
   | 'two holders'
   | 'erased lock'
-  | 'not served';
+  | 'not served'
+  | 'overtaken write';
 
 export type ReportViolation = (rule: Rule, text: string) => void;
 

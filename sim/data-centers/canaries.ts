@@ -1,6 +1,7 @@
 // Deliberately broken clusters, one for each oracle of the run with data centers.
 
 import type { Host } from '../../src/base/host/host.ts';
+import { READ_LAG_RELEASE } from '../../src/cluster/node/data-centers/read-lag-call.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
 import { isPresent } from '../../src/cluster/topology/topology.ts';
 import { error } from '../../src/redis/commands/replies/reply.ts';
@@ -93,6 +94,13 @@ export const CANARIES: Readonly<Record<Rule, Canary>> = {
       world.after(STRIKE_MS, 'a guard strikes', () => {
         void cluster.connect(node.servers.name).send('CLIENT', 'KILL', 'TYPE', 'pubsub');
       });
+    },
+  },
+  'overtaken write': {
+    name: 'messages do not wait for the writes of their data center',
+    event: 'cut',
+    breakNode: ({ servers }) => {
+      servers.hasRelease = (release) => release < READ_LAG_RELEASE;
     },
   },
 };

@@ -23,5 +23,6 @@ for (const [index, choices] of RUNS.entries()) {
     equal(report.findings.length, 0, formatReport(report));
     deepEqual(report.completedEvents, report.events);
     ok(report.writes > 100, `only ${report.writes} writes were checked`);
+    ok(report.announcedWrites > 10, `only ${report.announcedWrites} messages were checked`);
   });
 }

@@ -15,6 +15,7 @@ import { RedisDataCenters } from '../cluster/data-centers.ts';
 import { Findings } from '../routine/findings.ts';
 import { printLogLine } from '../world/sim-machine.ts';
 import { SimRandom } from '../world/sim-random.ts';
+import { AnnouncedWrites } from './announced-writes.ts';
 import { Clients, type Write } from './clients.ts';
 import { Operator } from './operator.ts';
 import { CROSSING_MS, Oracles } from './oracles.ts';
@@ -42,6 +43,8 @@ export interface DataCenterReport extends Plan {
   readonly hash: string;
   readonly completedEvents: readonly EventName[];
   readonly writes: number;
+  /** The number of keys that a subscriber was told of, and has found. */
+  readonly announcedWrites: number;
   readonly virtualMs: number;
   readonly findings: readonly string[];
 }
@@ -84,6 +87,7 @@ class DataCenterRun {
   readonly #operator: Operator;
   readonly #oracles: Oracles;
   readonly #subscribers: Subscribers;
+  readonly #announced: AnnouncedWrites;
   readonly #completedEvents: EventName[] = [];
   /** The data centers that have not been lost. */
   #sites: readonly string[];
@@ -116,6 +120,7 @@ class DataCenterRun {
     const report = (rule: Rule, text: string) => this.#findings.add(rule, text);
     this.#oracles = new Oracles(sim, this.#clients, report);
     this.#subscribers = new Subscribers(sim, report);
+    this.#announced = new AnnouncedWrites(sim, (text) => report('overtaken write', text));
   }
 
   async run(): Promise<DataCenterReport> {
@@ -134,6 +139,7 @@ class DataCenterRun {
       hash: world.traceHash(),
       completedEvents: this.#completedEvents,
       writes: this.#clients.acknowledged.length,
+      announcedWrites: this.#announced.foundCount,
       virtualMs: world.nowMs,
       findings: this.#findings.list(),
     };
@@ -167,6 +173,7 @@ class DataCenterRun {
     const sites = this.#random.shuffle(this.#sites);
     const [one, other] = sites as [string, string];
     const checkSubscribers = await this.#subscribers.follow(sites);
+    const endAnnouncements = await this.#announced.follow(sites);
     const load = new AbortController();
     void this.#clients.fillLink(one, FILLED_SHARE * BYTES_PER_SECOND, load.signal);
     await world.sleep(QUIET_MS);
@@ -176,6 +183,7 @@ class DataCenterRun {
     await world.sleep(DRAIN_MS);
     await this.#oracles.checkLinks(sites);
     load.abort();
+    endAnnouncements();
     await checkSubscribers();
     await this.#checkAtRest();
   }
@@ -183,6 +191,7 @@ class DataCenterRun {
   async #interrupt(names: readonly string[], how: 'crash' | 'cut'): Promise<void> {
     // The messages of a node that crashes may be lost, which disconnects subscribers.
     const checkSubscribers = await this.#subscribers.follow(how === 'cut' ? this.#sites : []);
+    const endAnnouncements = await this.#announced.follow(this.#sites);
     this.#takeAway(names, how);
     await this.#sim.world.sleep(SETTLE_MS);
     const running = this.#nodes.filter((name) => how === 'cut' || !names.includes(name));
@@ -190,6 +199,7 @@ class DataCenterRun {
     await this.#oracles.checkBackup(this.#random.shuffle(running));
     await this.#bringBack(names, how);
     await this.#checkAtRest();
+    endAnnouncements();
     await checkSubscribers();
   }
 

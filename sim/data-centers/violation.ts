@@ -11,7 +11,8 @@ export type Rule =
   | 'congested link'
   | 'wrong status'
   | 'failed backup'
-  | 'disturbed subscriber';
+  | 'disturbed subscriber'
+  | 'overtaken write';
 
 /** It is thrown if the run cannot go on. */
 export class Violation extends Error {

@@ -145,6 +145,7 @@ const NODE_INTERFACE = [
   'src/cluster/node/backup.ts',
   'src/cluster/node/conditions/condition.ts',
   'src/cluster/node/control/',
+  'src/cluster/node/data-centers/read-lag-call.ts',
   'src/cluster/node/explanation.ts',
   'src/cluster/node/feed/change-feed.ts',
   'src/dynamo/replication/repair/repair-scheduler.ts',

@@ -189,6 +189,12 @@ export class ServerLink implements PeerCalls {
     return map?.nameOf(map.self) ?? '';
   }
 
+  /** The data center of this node; empty while it is starting. */
+  get dataCenter(): string {
+    const map = this.#node?.map;
+    return map?.dataCenterOf(map.self) ?? '';
+  }
+
   /** Whether this node has left its cluster, so that it is not among the `others` of any node. */
   get hasLeft(): boolean {
     const map = this.#node?.map;

@@ -241,6 +241,29 @@ export function levelSeeingAllWrites(
   return w === 'local-quorum' ? 'each-quorum' : n - totalOf(writeIn(home)) + 1;
 }
 
+/** A read that one data center answers by itself. */
+export interface LocalRead {
+  /** The number of replicas in the data center, and how many of them the read asks. */
+  readonly copies: number;
+  readonly asked: number;
+}
+
+/**
+ * Describes the default read in the data center `home`, if it may miss a write that another data
+ * center has acknowledged: the quorums of R and W do not intersect.
+ */
+export function findLocalRead(keyspace: Keyspace, home: string): LocalRead | undefined {
+  const { copies: counts = {}, isDropped, isLinearizable, n } = keyspace;
+  const copies = counts[home];
+  if (copies === undefined || copies === n || isDropped || isLinearizable) return undefined;
+  const read = requirementOf(keyspace, { letter: 'R', level: keyspace.r, home });
+  const writes = Object.keys(counts)
+    .filter((name) => name !== home)
+    .map((name) => requirementOf(keyspace, { letter: 'W', level: keyspace.w, home: name }));
+  const seesAll = writes.every((write) => intersects(read, write, keyspace));
+  return seesAll ? undefined : { copies, asked: Math.min(copies, totalOf(read)) };
+}
+
 export function totalOf(need: QuorumRequirement): number {
   let total = 0;
   for (let index = 0; index < need.length; index++) total += need[index]!.needed;

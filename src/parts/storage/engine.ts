@@ -370,6 +370,8 @@ export interface Identity {
   readonly incarnation: number;
   /** The previous incarnation recorded in this directory; 0 if the directory is new. */
   readonly incarnationBefore: number;
+  /** Whether the previous incarnation has ended without a clean shutdown. Read it at startup. */
+  readonly hasCrashed?: boolean;
   /**
    * Whether the disk was too full to record this incarnation, so that the next start may choose the
    * same number. Until the incarnation is recorded, the node writes nothing and creates no dots.

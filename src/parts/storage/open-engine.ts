@@ -274,11 +274,12 @@ const WHOLE_FILES = [BALLAST_NAME, IDENTITY_NAME, MANIFEST_NAME, SCRUB_NAME];
  * Durably starts a new incarnation, which also clears the clean-shutdown flag. On a full disk the
  * incarnation is provisional.
  */
-function nextIncarnation(
+async function nextIncarnation(
   host: Pick<Host, 'disk' | 'clock'>,
   before: StoredIdentity,
 ): Promise<OpenIdentity> {
-  return maybeRenewIdentity(host, before, before.incarnation);
+  const identity = await maybeRenewIdentity(host, before, before.incarnation);
+  return { ...identity, hasCrashed: before.incarnation > 0 && before.closedAt === undefined };
 }
 
 export interface ReplayOverflowDependencies

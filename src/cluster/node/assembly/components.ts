@@ -54,6 +54,7 @@ import { KeyspaceSizes } from '../control/keyspaces/keyspace-sizes.ts';
 import { GATHER_BYTES_MAX, Partitioner } from '../control/keyspaces/partitioner.ts';
 import { StopReservations } from '../control/members/stop-reservations.ts';
 import { type DataCenterLink, listDataCenterLinks } from '../data-center-lag.ts';
+import { ReadLag } from '../data-centers/read-lag.ts';
 import { startExpiryHorizon } from '../expiry/expiry-horizon.ts';
 import { ChangeFeed } from '../feed/change-feed.ts';
 import { GossipAgent, type LoadFigures } from '../gossip-agent.ts';
@@ -122,6 +123,7 @@ export class Components {
   readonly meters: Meters;
   readonly replication: Replication;
   readonly log: ReplicatedLog;
+  readonly readLag: ReadLag;
   readonly cursors: SavedCursors;
   readonly responder: Responder;
   readonly intents: IntentUpgrade;
@@ -182,6 +184,7 @@ export class Components {
     this.learner = this.#createLearner();
     loaded.expiring.ended.start(replica, loaded.rebuild);
     this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
+    this.readLag = new ReadLag({ map, context, peers, node: this });
     this.limits = new SizeLimits(context, {
       coordinator,
       settings: servers.settings,
@@ -355,6 +358,7 @@ export class Components {
     this.context.admission.pauses.recordTick(nowMs, { hasPeers: this.map.members.length > 1 });
     this.peers.tick(nowMs);
     this.log.followerLags.tick(nowMs);
+    this.readLag.tick();
     this.control.tick(nowMs);
     this.identity.tick(nowMs);
     this.replication.tick();

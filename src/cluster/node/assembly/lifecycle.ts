@@ -57,6 +57,8 @@ export async function stopComponents(node: Components): Promise<void> {
   node.sweeper.close();
   node.context.fieldExpirer.close();
   await node.log.stop();
+  // The neighbours learn from the last heartbeat whether this node leaves a lag behind.
+  if (!(await node.readLag.awaitEarlierWrites())) node.gossip.announce();
   node.gossip.leave();
   node.limits.close();
   node.learner.close();

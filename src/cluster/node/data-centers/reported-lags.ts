@@ -9,9 +9,11 @@ import type { DataCenterLink } from '../data-center-lag.ts';
 import { isDataCenterAway } from '../reachability.ts';
 
 /** A lag below a second is ordinary, and is left out so that it costs no traffic. */
+export const REPORTED_LAG_MS_MIN = 1_000;
+
 export function reportLags(map: ClusterMap, links: readonly DataCenterLink[]): ReportedLag[] {
   return links
-    .filter(({ lagMs }) => lagMs >= 1_000)
+    .filter(({ lagMs }) => lagMs >= REPORTED_LAG_MS_MIN)
     .map(({ lagMs, name }) => {
       const member = map.present.find((each) => map.dataCenterOf(each) === name) as MemberIndex;
       return { node: map.nodeNumber(member), seconds: Math.floor(lagMs / 1_000) };

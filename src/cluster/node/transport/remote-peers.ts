@@ -58,7 +58,7 @@ import type { GossipAgent } from '../gossip-agent.ts';
 import type { AddressGuard } from '../identity/address-guard.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
-import { FarLinks } from './far/far-links.ts';
+import { FarLinks, findOldestWriteTo } from './far/far-links.ts';
 import { bypassesQueue, priorityOf } from './far/priorities.ts';
 import { Relays } from './far/relays.ts';
 import { FrameSenders } from './frame-senders.ts';
@@ -257,6 +257,11 @@ export class RemotePeers implements Peers, Receiver {
     const pending = this.#pendingRequests.listWithDeadline();
     const oldestWriteMs = this.#farLinks.findOldestWriteMs(dataCenter, pending);
     return { oldestWriteMs, queuedBytes, bytesSent };
+  }
+
+  /** Returns the monotonic time of the oldest write that is under way to a member, or Infinity. */
+  findOldestWriteMs(member: MemberIndex): number {
+    return findOldestWriteTo(member, this.#pendingRequests.listWithDeadline());
   }
 
   /** Reports all pending requests as lost and closes the endpoint. */

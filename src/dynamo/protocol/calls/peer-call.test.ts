@@ -13,6 +13,7 @@ import { ADVICE_CALLS } from '../../../cluster/node/control/keyspaces/load-advic
 import { SURVEY_DISKS } from '../../../cluster/node/control/members/disk-survey.ts';
 import { REPORT_TRANSFER } from '../../../cluster/node/control/members/transfer-survey.ts';
 import { EXCHANGE_SCALING } from '../../../cluster/node/control/scaling/scale-exchange.ts';
+import { MEASURE_READ_LAG } from '../../../cluster/node/data-centers/read-lag-call.ts';
 import { REPORT_PENDING_SLOTS } from '../../../cluster/node/intent-upgrade.ts';
 import { BUILD_INDEX } from '../../../cluster/node/search/index-survey.ts';
 import { IS_ALIVE, ServerLink } from '../../../cluster/node/server-link.ts';
@@ -233,6 +234,11 @@ const SAMPLES = {
     FETCH_ANNOUNCEMENT,
     [{ sender: 0, run: 0 }, '72 00000000 00000000'],
     [{ topics: [{ family: 'keys', text: 'b', isPrefix: true }], ageMs: 300 }, '0102016201 ac02'],
+  ),
+  'measure-read-lag': sample(
+    MEASURE_READ_LAG,
+    [{ dataCenter: 'a', down: [300], isLogOnly: true }, '73 0161 01ac02 01'],
+    [{ lagMs: 300, down: [2] }, '01ac02 0102'],
   ),
   'confirm-messages': sample(
     CONFIRM,

@@ -55,6 +55,7 @@ export const CALL_KINDS = {
   'relay-call': 112,
   'deliver-batch': 113,
   'fetch-announcement': 114,
+  'measure-read-lag': 115,
   'use-cursor': 120,
   'build-index': 127,
 } as const;

@@ -78,6 +78,8 @@ export class AntiEntropy implements Progress {
   #wasPaused = false;
   /** The members across a link whose routine comparisons are due, the earliest first. */
   readonly #dueAcrossLink = new Set<MemberIndex>();
+  /** The members across a link that the next pass adds to them. */
+  readonly #wantedAcrossLink = new Set<MemberIndex>();
   #hasTurn = false;
   #wasTurnRefused = false;
   #slotsCompared = 0;
@@ -129,6 +131,11 @@ export class AntiEntropy implements Progress {
     this.#isWoken = !this.runPassEarly();
   }
 
+  /** Compares with a member of another data center in the next pass, even if that is not due. */
+  compareSoon(member: MemberIndex): void {
+    this.#wantedAcrossLink.add(member);
+  }
+
   /** Whether a migration or a rebuild waits for disk space on this node. */
   get isPaused(): boolean {
     return this.#context.transferRoom.isPaused || this.#comparison.handOver.isHeldUpByDisk;
@@ -170,7 +177,7 @@ export class AntiEntropy implements Progress {
       const isHandover = comparison.handOver.needsMember(member);
       const isNeeded = isHandover || rebuild.needsMember(member);
       if (!isNeeded && isAcrossLink(view, member)) {
-        if (isDue) this.#dueAcrossLink.add(member);
+        if (this.#wantedAcrossLink.delete(member) || isDue) this.#dueAcrossLink.add(member);
         continue;
       }
       if (!isDue && !isNeeded && !this.turns.needsMember(member)) continue;

@@ -136,6 +136,7 @@ export class LinkHints {
     const countDelivered = () => targets.reduce((sum, each) => sum + hints.deliveredTo(each), 0);
     const before = countDelivered();
     this.#forgetFailures();
+    for (const target of targets) hints.beginPass(target);
     this.#oldestLeftMs.clear();
     this.#attempts = 0;
     this.#tooLarge = 0;

@@ -2,6 +2,7 @@
 // an operator starts, and the record of when replicas were last in sync.
 
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../../base/ids.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { isPlainDatabase } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -65,6 +66,11 @@ export class RepairScheduler {
   /** See AntiEntropy.runPassEarly(). */
   runPassEarly(): boolean {
     return this.#antiEntropy.runPassEarly();
+  }
+
+  /** See AntiEntropy.compareSoon(). */
+  compareSoon(member: MemberIndex): void {
+    this.#antiEntropy.compareSoon(member);
   }
 
   /** Call this when all nodes that hold slots have adopted the topology. */

@@ -100,6 +100,12 @@ export class HintStore {
   readonly #deliveries = new Map<string, boolean>();
   /** Maps a target's node number to the number of hints delivered to it. */
   readonly #deliveredTo = new Map<number, number>();
+  /** For each target, the Unix time before which anti-entropy has brought it all writes. */
+  readonly #repairedMs = new Map<number, number>();
+  /** For each target of a running pass, the Unix time of the oldest write hinted during it. */
+  readonly #hintedInPassMs = new Map<number, number>();
+  /** The missed writes whose hints are about to be stored, with their monotonic times. */
+  readonly #unstored = new Set<{ readonly target: number; readonly sinceMs: number }>();
 
   constructor({ clock, engine, view }: HintStoreDependencies, limits: HintLimits = HINT_LIMITS) {
     this.#engine = engine;
@@ -128,6 +134,28 @@ export class HintStore {
   /** Records that the target has all writes of this node from before this Unix time. */
   recordRepaired(target: number, inSyncMs: number): void {
     if (inSyncMs > (this.#dropped.get(target)?.lastMs ?? 0)) this.#dropped.delete(target);
+    this.#repairedMs.set(target, inSyncMs);
+  }
+
+  /** Returns the time that recordRepaired() has got for the target, or 0. */
+  findRepairedMs(target: number): number {
+    return this.#repairedMs.get(target) ?? 0;
+  }
+
+  /** Records that hints for writes of this age are being stored, until the result is called. */
+  beginStoring(target: number, ageMs: number): () => void {
+    const writes = { target, sinceMs: this.#clock.monotonicMs() - ageMs };
+    this.#unstored.add(writes);
+    return () => this.#unstored.delete(writes);
+  }
+
+  /** Returns the monotonic time of the oldest write whose hint is being stored, or Infinity. */
+  findOldestUnstoredMs(target: number): number {
+    let oldestMs = Number.POSITIVE_INFINITY;
+    for (const writes of this.#unstored) {
+      if (writes.target === target) oldestMs = Math.min(oldestMs, writes.sinceMs);
+    }
+    return oldestMs;
   }
 
   /** Whether the store is known to contain no hints. */
@@ -209,6 +237,9 @@ export class HintStore {
   hintFor(target: number, at: KeyAt, ageMs = 0): MaybePromise<NeededHint> {
     return thenOrNow(this.sequenceOf(target, at), (sequence) => {
       const hint = { target, at, sinceMs: this.#clock.wallMs() - Math.round(ageMs) };
+      if (hint.sinceMs < (this.#hintedInPassMs.get(target) ?? 0)) {
+        this.#hintedInPassMs.set(target, hint.sinceMs);
+      }
       if (sequence === 0) this.#checkLimits(hint);
       else if (this.#deliveries.size > 0 && this.#deliveries.has(nameOf(hint))) {
         this.#deliveries.set(nameOf(hint), true);
@@ -250,8 +281,15 @@ export class HintStore {
     return this.#deliveredTo.get(target) ?? 0;
   }
 
-  /** Records that the target has received the writes of all hints from before this Unix time. */
-  recordOldest(target: number, sinceMs: number): void {
+  /** Makes recordOldest() respect the old writes that are hinted behind the back of a pass. */
+  beginPass(target: number): void {
+    this.#hintedInPassMs.set(target, Number.POSITIVE_INFINITY);
+  }
+
+  /** Records that a pass has delivered all hints that it has found from before this Unix time. */
+  recordOldest(target: number, deliveredMs: number): void {
+    const sinceMs = Math.min(deliveredMs, this.#hintedInPassMs.get(target) ?? deliveredMs);
+    this.#hintedInPassMs.delete(target);
     const pending = this.#pending.get(target);
     if (pending === undefined || sinceMs <= pending.sinceMs) return;
     const ageMs = Math.max(0, this.#clock.wallMs() - sinceMs);

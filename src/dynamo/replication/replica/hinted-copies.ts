@@ -35,11 +35,14 @@ export class HintedCopies {
    * copies were written.
    */
   async addHints(target: number, copies: Iterable<KeyAt>, ageMs = 0): Promise<void> {
+    const endStoring = this.#hints.beginStoring(target, ageMs);
     try {
       for (const at of copies) await this.#addHint(target, at, ageMs);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       this.#hints.recordDropped(target, ageMs);
+    } finally {
+      endStoring();
     }
   }
 

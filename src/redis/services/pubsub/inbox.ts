@@ -9,17 +9,21 @@
 // A round ends without the nodes that do not respond. If a predecessor arrives from them later, the
 // subscribers of its channel may have seen a gap, and are disconnected. A round for active-active
 // keyspaces asks only this data center, and the events of the others are delivered as they arrive.
+//
+// A publication from another data center arrives here only after its writes (held-publications.ts).
 
 import { assert } from '../../../base/assert.ts';
 import { type Clock, type Log, sleep } from '../../../base/host/host.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
+import type { KeyRank } from '../../commands/key-rank.ts';
 import type { Listener } from '../../sessions/listener.ts';
 import type { Channels } from './channels.ts';
 import { CommitOrder } from './commit-order.ts';
 import { DeliveredRanks } from './delivered-ranks.ts';
 import type { Detours } from './detours.ts';
+import { HeldPublications, type Origin } from './held-publications.ts';
 import type { OpenCommands } from './open-commands.ts';
-import { NO_CONNECTION, NO_RANKS, type Publication } from './publication.ts';
+import { NO_CONNECTION, NO_RANKS, type Publication, sizeOfPublication } from './publication.ts';
 import { ReportedExpiries } from './reported-expiries.ts';
 import { type SourceListener, Sources } from './sources.ts';
 import { EXPIRY_TOPICS, type Topics, topicOfMessage } from './topics.ts';
@@ -30,8 +34,6 @@ const ROUND_MS_PER_NODE = 2;
 const EXTRA_MS = { step: 0.5, max: 12 };
 /** If the waiting publications exceed this size, the round ends without further confirmations. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
-/** The memory of a waiting publication in addition to its message, and of each of its ranks. */
-const OVERHEAD_BYTES = 300;
 /** Connections are remembered as late until they publish again, which they may never do. */
 const LATE_CONNECTIONS_MAX = 10_000;
 const LATE = 'a message has arrived after a later message of its key';
@@ -56,8 +58,11 @@ export class Inbox implements SourceListener {
   readonly #order = new CommitOrder<Waiting>();
   readonly #delivered = new DeliveredRanks();
   readonly #expiries: ReportedExpiries;
+  readonly #held: HeldPublications;
   /** The connections whose last publication with ranks has been overtaken, oldest first. */
   readonly #lateConnections = new Set<number>();
+  /** The ranks of the publications for which no round has begun. */
+  #unconfirmedRanks: KeyRank[] = [];
   #waitingBytes = 0;
   #isInRound = false;
   /** Resolves with whether all nodes have confirmed the current round. */
@@ -72,22 +77,32 @@ export class Inbox implements SourceListener {
     this.#expiries = new ReportedExpiries(dependencies, () => {
       this.onLoss(EXPIRY_TOPICS, 'the replicas are too far apart in reporting expiries');
     });
+    this.#held = new HeldPublications(dependencies, {
+      onReleased: (publication) => this.#accept(publication),
+      onLoss: (topics, why) => this.onLoss(topics, why),
+    });
     this.#sources = new Sources(dependencies, this);
     dependencies.channels.onListeningChange = (isListening) => {
       this.#sources.isListening = isListening;
+      if (!isListening) this.#held.clear();
     };
   }
 
   /** Takes a publication whose buffers are reused. Returns the number of its receivers. */
   addLocal(publication: Publication): number {
     const { message } = publication;
-    if (message === undefined || this.#isDue(publication)) return this.onPublication(publication);
+    if (message === undefined || this.#isDue(publication)) return this.#accept(publication);
     const { channel, scope, text } = message;
     const copy = { scope, channel: Buffer.from(channel), text: Buffer.from(text) };
-    return this.onPublication({ ...publication, message: copy });
+    return this.#accept({ ...publication, message: copy });
   }
 
-  onPublication(arrived: Publication): number {
+  onPublication(publication: Publication, origin: Origin): number {
+    const isHeld = this.#held.tryHold(publication, origin);
+    return isHeld ? this.countReceivers(publication) : this.#accept(publication);
+  }
+
+  #accept(arrived: Publication): number {
     if (arrived.isContinuation && this.#lateConnections.has(arrived.connection)) {
       this.#reportLate(arrived);
       return 0;
@@ -132,6 +147,7 @@ export class Inbox implements SourceListener {
 
   close(): void {
     this.#sources.isListening = false;
+    this.#held.clear();
   }
 
   #isDue({ ranks }: Publication): boolean {
@@ -173,7 +189,8 @@ export class Inbox implements SourceListener {
 
   #add(waiting: Waiting): void {
     this.#order.add(waiting);
-    this.#waitingBytes += sizeOf(waiting);
+    for (const keyRank of waiting.ranks) this.#unconfirmedRanks.push(keyRank);
+    this.#waitingBytes += sizeOfPublication(waiting);
     if (this.#waitingBytes > WAITING_BYTES_MAX) this.#round?.resolve(false);
     if (!this.#isInRound) void this.#runRounds();
   }
@@ -185,13 +202,21 @@ export class Inbox implements SourceListener {
       await this.#awaitTurn();
       const { number, slotIds } = this.#order.takeUnconfirmed();
       const round = Promise.withResolvers<boolean>();
-      const confirmations = [openCommands.whenPublished(slotIds), this.#sources.confirm(slotIds)];
+      const confirmations = [openCommands.whenPublished(slotIds), this.#confirmOthers(slotIds)];
       void Promise.all(confirmations).then((all) => round.resolve(!all.includes(false)));
       this.#round = round;
       if (!(await round.promise)) this.#isUncertain = true;
       this.#release(number);
     }
     this.#isInRound = false;
+  }
+
+  /** Resolves with whether all predecessors from other nodes have arrived, and none is held. */
+  async #confirmOthers(slotIds: readonly number[]): Promise<boolean> {
+    const ranks = this.#unconfirmedRanks;
+    this.#unconfirmedRanks = [];
+    const haveArrived = await this.#sources.confirm(slotIds);
+    return (this.#held.isEmpty || (await this.#held.whenNonePrecedes(ranks))) && haveArrived;
   }
 
   /** Waits until the next round is due. The interval grows if publications arrive meanwhile. */
@@ -209,7 +234,7 @@ export class Inbox implements SourceListener {
 
   #release(number: number): void {
     this.#order.release(number, (waiting) => {
-      this.#waitingBytes -= sizeOf(waiting);
+      this.#waitingBytes -= sizeOfPublication(waiting);
       for (const keyRank of waiting.ranks) this.#delivered.record(keyRank, this.#isUncertain);
       this.#publish(waiting);
       waiting.onDelivered?.();
@@ -222,9 +247,4 @@ export class Inbox implements SourceListener {
     this.#sources.checkMembership();
     return this.#dependencies.channels.publish(message.scope, message.channel, message.text);
   }
-}
-
-function sizeOf({ message, ranks }: Publication): number {
-  const bytes = message === undefined ? 0 : message.channel.length + message.text.length;
-  return bytes + OVERHEAD_BYTES * (1 + ranks.length);
 }

@@ -43,6 +43,9 @@ export interface Publication {
 export const NO_CONNECTION = 0;
 export const NO_RANKS: readonly KeyRank[] = [];
 
+/** The memory of a waiting publication in addition to its message, and of each of its ranks. */
+const OVERHEAD_BYTES = 300;
+
 const KINDS = [undefined, 'channels', 'shardChannels'] as const;
 const IS_COUNTED = 4;
 const HAS_EXPIRY = 8;
@@ -81,6 +84,12 @@ export const PUBLICATION: Codec<Publication> = {
     return { ...publication, expiry: { expiredAtMs: r.varint(), reporter: r.varint() } };
   },
 };
+
+/** Returns the memory that a waiting publication takes. */
+export function sizeOfPublication({ message, ranks }: Publication): number {
+  const bytes = message === undefined ? 0 : message.channel.length + message.text.length;
+  return bytes + OVERHEAD_BYTES * (1 + ranks.length);
+}
 
 /** Decodes the publications of a batch, whose buffers are views of `bytes`. Throws BAD_BYTES. */
 export function decodePublications(bytes: Buffer): Publication[] {

@@ -19,6 +19,7 @@ import { keyspaceOfSlotId } from '../../commands/key-rank.ts';
 import { Announcements } from './announcements.ts';
 import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
+import type { Origin } from './held-publications.ts';
 import { decodePublications, type Publication } from './publication.ts';
 import { RETURN_MS, Separations } from './separations.ts';
 import {
@@ -35,7 +36,7 @@ export interface SourceListener {
   /** The topics on which expired keys are reported. */
   readonly expiryTopics: Topics;
   /** Takes a publication that has arrived. Returns its number of receivers, if it is counted. */
-  onPublication(publication: Publication): number;
+  onPublication(publication: Publication, origin: Origin): number;
   countReceivers(publication: Publication): number;
   onLoss(topics: Topics, why: string): void;
 }
@@ -194,7 +195,7 @@ export class Sources {
     const counts: number[] = [];
     for (const publication of publications) {
       const count = isWanted
-        ? this.#listener.onPublication(publication)
+        ? this.#listener.onPublication(publication, batch)
         : this.#listener.countReceivers(publication);
       if (publication.isCounted) counts.push(count);
     }

@@ -9,6 +9,9 @@
 // such clients the replicas also report the keys that expire, and change-merger.ts decides when to
 // send the invalidation.
 //
+// If this data center reads a keyspace by itself, only the reports of its own replicas count. The
+// report of a far replica may arrive long before the write, so the client would read the old value.
+//
 // A client receives an invalidation after the replies to all commands that it sent earlier.
 // Otherwise it could cache a value that was read before the change but arrives after the
 // invalidation. By then it is also known which version the client has read. A replica may report a
@@ -18,7 +21,9 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { Clock, Host, Timer } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { Store } from '../../../cluster/node/store.ts';
-import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
+import { type Actor, nodeNumberOf } from '../../../dynamo/causality/dot.ts';
+import { databaseAt, type Keyspace, keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
+import { findLocalRead, type LocalRead } from '../../../dynamo/protocol/quorum-requirement.ts';
 import type { CopyChange } from '../../../dynamo/replication/replica/copy-observers.ts';
 import type { CommandSpec } from '../../commands/command-spec.ts';
 import { fitToHeap } from '../../sessions/limits.ts';
@@ -72,8 +77,12 @@ export class Tracking {
   #keysMax = KEYS_MAX;
   /** The expiry times of tracked keys. Invariant: contains only keys that are in `#readers`. */
   readonly #expiries: KeyExpiries;
-  readonly #store: Pick<Store, 'keyspaces'>;
+  readonly #store: Pick<Store, 'servers' | 'keyspaces'>;
   readonly #merger: ChangeMerger;
+  /** Merges the reports of the replicas here about the writes of other data centers. */
+  readonly #farWrites: ChangeMerger;
+  /** The results of findLocalRead(), which each report needs. */
+  readonly #localReads = new WeakMap<Keyspace, LocalRead | undefined>();
   readonly #batches: BroadcastBatches;
 
   /** `sessionOf` looks up any connection of this node by its id. */
@@ -98,16 +107,12 @@ export class Tracking {
       this.#sendBroadcast(session, changes);
     });
     this.#merger = new ChangeMerger(host.clock, (change) => this.#broadcastChange(change));
+    this.#farWrites = new ChangeMerger(host.clock, (change) => {
+      this.#invalidateReaders(change.name, change.write);
+      this.#broadcastChange(change);
+    });
     this.news = new WriteNotifier(store.servers, host, {
-      changed: (change) => {
-        const name = nameOf(change.keyspace, change.key);
-        const write = writeOf(change.actor, change.counter);
-        this.#invalidateReaders(name, write);
-        if (this.#broadcast.values().every((each) => this.#prefixOf(each, name) === undefined))
-          return;
-        const replicas = store.keyspaces.find(({ number }) => number === change.keyspace)?.n ?? 1;
-        this.#merger.add({ name, write }, replicas, isExpiry(change));
-      },
+      changed: (change, reporter) => this.#handleReport(change, reporter),
       missed: () => this.invalidateAll(),
     });
   }
@@ -169,6 +174,7 @@ export class Tracking {
     }
     if (this.#clients.size > 0) return;
     this.news.stop();
+    this.#farWrites.clear();
     this.#forgetAll();
   }
 
@@ -251,6 +257,36 @@ export class Tracking {
       ? this.#prefixOf(session, name) !== undefined
       : idsOf(this.#readers.get(name)).includes(session.id);
     if (isTracked) this.#invalidate(session, name, UNKNOWN_WRITE_ID);
+  }
+
+  #handleReport(change: CopyChange, reporter: number | undefined): void {
+    const { keyspaces, servers } = this.#store;
+    const keyspace = keyspaceAt(keyspaces, change.keyspace);
+    const read = keyspace && this.#findLocalRead(keyspace);
+    const isFar = (node: number) => servers.findFarDataCenter(node) !== undefined;
+    if (read !== undefined && reporter !== undefined && isFar(reporter)) return;
+    const name = nameOf(change.keyspace, change.key);
+    const write = writeOf(change.actor, change.counter);
+    const isBroadcast = this.#broadcast
+      .values()
+      .some((each) => this.#prefixOf(each, name) !== undefined);
+    const all = read?.copies ?? keyspace?.n ?? 1;
+    // A delete and a merge name no author.
+    const mayBeFar = change.counter === 0 || isFar(nodeNumberOf(change.actor as Actor));
+    if (read !== undefined && mayBeFar && !isExpiry(change)) {
+      if (!isBroadcast && !this.#readers.has(name)) return;
+      this.#farWrites.add({ name, write }, { all, needed: all - read.asked + 1, isExpiry: false });
+      return;
+    }
+    this.#invalidateReaders(name, write);
+    if (isBroadcast)
+      this.#merger.add({ name, write }, { all, needed: 1, isExpiry: isExpiry(change) });
+  }
+
+  #findLocalRead(keyspace: Keyspace): LocalRead | undefined {
+    return this.#localReads.getOrInsertComputed(keyspace, () => {
+      return findLocalRead(keyspace, this.#store.servers.dataCenter);
+    });
   }
 
   #invalidateReaders(name: string, write: string): void {

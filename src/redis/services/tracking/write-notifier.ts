@@ -51,7 +51,8 @@ export const REPORT_WRITES = new PeerCall('report-writes', {
 
 /** Receives the changes of local and remote replicas. */
 export interface ChangeListener {
-  changed(change: CopyChange): void;
+  /** `reporter` is the node number of the replica, unless it is on this node. */
+  changed(change: CopyChange, reporter?: number): void;
   /** Called when changes may have been missed. */
   missed(): void;
 }
@@ -170,7 +171,7 @@ export class WriteNotifier {
       const change = { keyspace, key: r.bytes(), actor: r.varint(), counter: r.varint() };
       if (!this.#isReading) continue;
       if (keyspace === ALL_KEYSPACES) this.#reader.missed();
-      else this.#reader.changed(change);
+      else this.#reader.changed(change, number);
     }
   }
 

@@ -46,9 +46,10 @@ test('events reach near subscribers at once, also when a cut begins and during i
   };
   equal(await sim.send('n2', 'SADD', 'cart', 'tea'), 1);
   await expectAfter(DELAY_MS / 2, 'sadd', '');
-  await expectAfter(DELAY_MS, 'sadd', 'sadd');
+  // A far event waits until the other side has confirmed that its write has crossed.
+  await expectAfter(4 * DELAY_MS, 'sadd', 'sadd');
   equal(await sim.send('n5', 'SADD', 'cart', 'jam'), 1);
-  await expectAfter(2 * DELAY_MS, 'sadd,sadd', 'sadd,sadd');
+  await expectAfter(5 * DELAY_MS, 'sadd,sadd', 'sadd,sadd');
 
   sim.world.network.partition(sim.in('east'), sim.in('west'));
   equal(await sim.send('n2', 'SREM', 'cart', 'tea'), 1);

@@ -233,6 +233,21 @@ export class FarLinks {
   }
 }
 
+/** Returns the monotonic time of the oldest write that the far member has yet to acknowledge. */
+export function findOldestWriteTo(
+  member: MemberIndex,
+  requests: readonly PendingRequest[],
+): number {
+  let oldestMs = Number.POSITIVE_INFINITY;
+  for (const open of requests) {
+    const { call, members, sentMs, transit } = open;
+    if (sentMs >= oldestMs || transit?.priority === 'background') continue;
+    const isAwaited = members.includes(member) && isWaitingFor(open, member);
+    if (isAwaited && WRITES.has(call.request.kind)) oldestMs = sentMs;
+  }
+  return oldestMs;
+}
+
 const WRITES: ReadonlySet<Request['kind']> = new Set([
   'store-copy',
   'store-many',
