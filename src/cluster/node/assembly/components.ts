@@ -95,6 +95,7 @@ export interface LoadedState {
 /** The requests that components make like a client. They make none before they are started. */
 interface OwnStore extends Pick<Store, 'write' | 'countKeys'> {
   served(): ServedRequests;
+  servedToClients(): ServedRequests;
 }
 
 export class Components {
@@ -215,7 +216,7 @@ export class Components {
     this.firstDecision = new FirstDecision(this.control.context);
     this.keyspaceEraser = this.#createKeyspaceEraser();
     this.swapper = this.#createSwapper();
-    const servesReads = () => store.served().reads !== 'none';
+    const servesReads = () => store.servedToClients().reads !== 'none';
     const yieldsClients = () => this.conditions.findReasonToYield() !== undefined;
     this.cluster = new LiveClusterInfo({ map, identity, servesReads, yieldsClients });
     this.keyspaceRequests = new KeyspaceRequests(context, { map, coordinator, sendRequest });

@@ -64,6 +64,8 @@ async function compare(sim: LossScenario, name: string, databases = [0]): Promis
     const writes = await measure(sim, at, (key) => ['HSET', `${key}:hash`, 'field', name]);
     deepEqual({ name, ...parts.mergeable }, { name, reads, writes });
   }
+  const info = String(await sim.send(name, 'CLUSTER', 'INFO'));
+  equal(info.includes('cluster_state:ok'), strings.reads !== 'none', `cluster_state of ${name}`);
   if (strings.reads === 'none' && strings.writes === 'none') equal(isReady, false);
   return isReady;
 }
