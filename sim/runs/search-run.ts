@@ -1,7 +1,9 @@
 // A simulation run in which clients query a search index under random faults and changes of
 // membership. Each reply is compared with a model, and in the end each node's index with a scan.
+// Further clients check that no query sees a part of a transaction.
 
 import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import { QueriedTransfersWorkload } from '../workloads/queried-transfers-workload.ts';
 import { SearchWorkload } from '../workloads/search-workload.ts';
 import { sendDueRequests } from '../workloads/workload.ts';
 import { prepareFaultRun } from './fault-run.ts';
@@ -13,6 +15,7 @@ const FILL_MS = 1_500;
 /** The nodes save their indexes within this time. */
 const SAVE_MS = 6_000;
 const FAULTS_MS = 8_000;
+const TRANSFER_THINK_MS_MAX = 160;
 
 export async function runSearch(seed: number, options: SerialRunOptions = {}): Promise<Report> {
   const run = await prepareFaultRun(seed, options, (random) => ({
@@ -21,22 +24,26 @@ export async function runSearch(seed: number, options: SerialRunOptions = {}): P
   }));
   const { cluster, faults, progress, world } = run;
   const workload = new SearchWorkload(cluster);
-  const endsAt = (endMs: number) => () => world.nowMs >= endMs;
+  const transfers = new QueriedTransfersWorkload(cluster, { thinkMsMax: TRANSFER_THINK_MS_MAX });
+  const runUntil = (endMs: number) =>
+    Promise.all([workload, transfers].map((each) => each.run(() => world.nowMs >= endMs)));
   const findings: string[] = [];
   try {
     await world.settle(workload.prepare());
-    await world.settle(workload.run(endsAt(world.nowMs + FILL_MS)));
+    await world.settle(transfers.prepare());
+    await world.settle(runUntil(world.nowMs + FILL_MS));
     await world.runFor(SAVE_MS);
     run.startFaults();
-    const running = workload.run(endsAt(world.nowMs + FAULTS_MS));
+    const running = runUntil(world.nowMs + FAULTS_MS);
     await world.runFor(FAULTS_MS);
     await world.settle(Promise.all([faults.stop(), running]));
     await run.recover();
-    await sendDueRequests(cluster, progress, [workload]);
+    await sendDueRequests(cluster, progress, [workload, transfers]);
     await world.settle(workload.check());
+    await world.settle(transfers.check());
     await world.settle(cluster.closeAll());
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
-  return run.report([...findings, ...workload.findings], workload.counts);
+  return run.report([...findings, ...workload.findings, ...transfers.findings], workload.counts);
 }

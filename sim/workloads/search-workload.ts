@@ -136,7 +136,8 @@ export class SearchWorkload {
       await this.#send(['FT.ALTER', 'colors', 'SCHEMA', 'ADD', name, 'TAG']);
       return;
     }
-    const reply = await this.#send(CREATE.with(1, name), ['FT.SEARCH', name, '*']);
+    if (outcomeOf(await this.#send(CREATE.with(1, name))) !== 'ok') return;
+    const reply = await this.#send(['FT.SEARCH', name, '*']);
     if (outcomeOf(reply) === 'ok') await this.#send(['FT.DROPINDEX', name]);
   }
 

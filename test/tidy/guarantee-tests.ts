@@ -246,6 +246,13 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
     ],
     ['sim/tests/cluster/node/search/rights.test.ts', 'hidden documents change no reply to a query'],
   ],
+  'A query sees each transaction as a whole or not at all': [
+    [
+      'sim/tests/cluster/node/search/search.long.test.ts',
+      'queries see whole transactions under continuous writes on … nodes',
+    ],
+    ['sim/tests/cluster/node/search/cuts.test.ts', 'a query fails rather than mix two states'],
+  ],
   'Without a majority, transactions, scripts and commands on collections fail': [
     [
       'sim/tests/redis/routing/transactions.test.ts',

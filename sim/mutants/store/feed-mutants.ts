@@ -12,8 +12,8 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'a cursor passes the changes of a member that has failed',
     file: 'src/cluster/node/feed/feed-step.ts',
-    text: '([member]) => this.#participants.hasKeptUp(member)',
-    becomes: '() => true',
+    text: 'if (!participants.hasKeptUp(member)) continue;',
+    becomes: '',
   },
   {
     name: 'the feed lists changes without waiting for marked keys',

@@ -71,6 +71,7 @@ import { HandOver } from './log/hand-over.ts';
 import type { LogContext } from './log/log-context.ts';
 import type { RunningTransaction } from './log/log-counters.ts';
 import { createLogCounters } from './log/log-counters.ts';
+import { LogHistory } from './log/log-history.ts';
 import {
   findIntentOfKey,
   type OpenTransactionFigures,
@@ -121,6 +122,7 @@ type FailedOutcome = Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminat
 
 export class ReplicatedLog implements LeaderPath {
   readonly followerLags: FollowerLags;
+  readonly history: LogHistory;
   readonly counters = createLogCounters();
   readonly #context: LogContext;
   readonly #driver: Driver;
@@ -142,12 +144,13 @@ export class ReplicatedLog implements LeaderPath {
     const replyFinder = new ReplyFinder(context, (group, command) => {
       return this.#run(command, { keyspace: group.id.keyspace, group });
     });
-    const driver = new Driver(context, replies);
     const groups = new Groups(context.view, (id) => {
       const group = new Group(context, id, recovery.unheardAmong(id.members));
       if (group.log.base > 0) replies.noteMissed('before-start');
       return group;
     });
+    this.history = new LogHistory(context, groups);
+    const driver = new Driver(context, replies, this.history);
     const onAdopted = () => this.followTopology();
     const recovery: Recovery = new Recovery({ context, driver, groups, onAdopted });
     const pass = (group: Group, barrier: Barrier) => this.#pass(group, barrier);

@@ -15,7 +15,7 @@ import type { Plan } from './aggregate/plan.ts';
 import { listTagValues, type TagOptions, type TagValues } from './aggregate/tag-values.ts';
 import { analyze } from './analysis.ts';
 import type { IndexDefinition } from './definition.ts';
-import { DocumentStore } from './document-store.ts';
+import { DocumentStore, type Snapshot } from './document-store.ts';
 import { ResultPage, type SearchOptions } from './result-page.ts';
 import { decodeChunk, encodeChunks } from './saved-index.ts';
 import type { Field } from './schema-field.ts';
@@ -106,6 +106,11 @@ export class SearchIndex {
   *delete(key: string): Steps<void> {
     this.#store.retire(key);
     yield* this.#store.reclaim();
+  }
+
+  /** Keeps the current documents for a query that begins later. See Visibility.snapshot. */
+  openSnapshot(): Snapshot {
+    return this.#store.openSnapshot();
   }
 
   /** Counts the documents that have not expired. */

@@ -25,7 +25,13 @@ import {
 } from './cursor.ts';
 import type { FeedContext, FeedDependencies } from './feed-context.ts';
 import { FeedMember, TOPOLOGY_CHANGING } from './feed-member.ts';
-import { FeedStep, readStates, type Selection, type StepEvent } from './feed-step.ts';
+import {
+  FeedStep,
+  type KeysAtCut,
+  readStates,
+  type Selection,
+  type StepEvent,
+} from './feed-step.ts';
 import type { KeyEvent } from './key-events.ts';
 import { copyRemovals } from './removal-copy.ts';
 import { Retention } from './retention.ts';
@@ -128,8 +134,8 @@ export class ChangeFeed {
     yield { kind: 'position', cursor: step.cursor, hasStragglers: step.hasStragglers };
   }
 
-  /** Yields the current state of each key, whether or not it has changed. Rejects like read(). */
-  readKeys(selection: Selection, keys: readonly Buffer[]): AsyncGenerator<KeyEvent> {
+  /** Yields the state of each key, changed or not. Rejects like read(), and with CUT_EXPIRED. */
+  readKeys(selection: Selection, keys: KeysAtCut): AsyncGenerator<KeyEvent> {
     return this.#readmitOnFailure(readStates(this.#context, selection, keys));
   }
 

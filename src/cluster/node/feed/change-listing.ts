@@ -9,8 +9,10 @@ import type {
   ListedChanges,
   ScanPosition,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { LogSample } from '../../../dynamo/protocol/messages/log-samples.ts';
 import { mergeChanges } from '../../keyspace/slot-reads/merged-changes.ts';
 import type { Cursor, Pass } from './cursor.ts';
+import type { CutFinder } from './cut-finder.ts';
 import type { Participants } from './participants.ts';
 
 const LAST_SLOT = SLOT_COUNT - 1;
@@ -29,6 +31,8 @@ export interface ChangeListing {
   readonly next: ScanPosition | undefined;
   /** Covers the flushes that the cursor or any member knows. */
   readonly flushed: VersionVector;
+  /** The samples in the replies, if they were requested. */
+  readonly logs: readonly LogSample[];
 }
 
 export interface ListedPrefixes {
@@ -37,28 +41,47 @@ export interface ListedPrefixes {
   readonly prefixes?: readonly Buffer[] | undefined;
 }
 
+export interface ListingOptions extends ListedPrefixes {
+  readonly count: number;
+  /** If it is defined, the members sample their logs. */
+  readonly sampling?: Pick<CutFinder, 'transactionsAfter'> | undefined;
+}
+
 type Replies = ChangeListing['replies'];
 
 /** Rejects with NO_ANSWER. */
 export async function listChanges(
   participants: Participants,
   cursor: Cursor,
-  { prefix, prefixes = [], count }: ListedPrefixes & { readonly count: number },
+  { prefix, prefixes = [], count, sampling }: ListingOptions,
 ): Promise<ChangeListing> {
   const { consumer, pass, positions } = cursor;
   const from = pass?.next ?? START;
   const toSlot = Math.min(LAST_SLOT, from.slot + (pass?.slotsAhead ?? LAST_SLOT)) as Slot;
   const { patience, scope } = participants;
   const range = { ...scope, consumer, from, toSlot, count };
-  const request =
+  const samplingRequest =
+    sampling &&
+    ({
+      ...range,
+      kind: 'feed-list-logs',
+      prefixes: prefixes.length > 0 ? prefixes : [prefix],
+      transactionsAfter: sampling.transactionsAfter,
+    } as const);
+  const plainRequest =
     prefixes.length > 1
       ? ({ ...range, kind: 'feed-list-prefixes', prefixes } as const)
       : ({ ...range, kind: 'feed-list', prefix } as const);
+  const request = samplingRequest ?? plainRequest;
   const received = new Map<MemberIndex, ListedChanges>();
+  const samples = new Map<MemberIndex, readonly LogSample[]>();
   await participants.askAll({
-    expected: 'feed-listed',
+    expected: sampling === undefined ? 'feed-listed' : 'feed-listed-logs',
     createRequest: (member) => ({ ...request, since: positions.get(member) }),
-    takeReply: (member, reply) => {
+    takeReply: (member, response) => {
+      const hasLogs = response.kind === 'feed-listed-logs';
+      const reply = hasLogs ? ({ ...response.listed, kind: 'feed-listed' } as const) : response;
+      if (hasLogs) samples.set(member, response.logs);
       received.set(member, reply);
       if (patience !== undefined && reply.next !== undefined) patience.isLongPass = true;
     },
@@ -74,7 +97,8 @@ export async function listChanges(
     (all, reply) => mergeVectors(all, reply.flushed),
     cursor.flushed,
   );
-  return { replies, keys, next: next ?? nextRange, flushed };
+  const logs = [...replies.keys()].flatMap((member) => samples.get(member) ?? []);
+  return { replies, keys, next: next ?? nextRange, flushed, logs };
 }
 
 /**

@@ -6,6 +6,7 @@ import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { FeedRequest } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import type { PeerResponse } from '../../../dynamo/protocol/peers.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import type { ReplicatedLog } from '../../../log/leader/replicated-log.ts';
 import type { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
 import type { ChunkPortion } from '../../keyspace/slot-reads/collection-parts.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -17,6 +18,7 @@ export interface FeedDependencies {
   readonly flushes: FlushMember;
   /** The node, which is not fully constructed before it opens. */
   readonly node: {
+    readonly log: Pick<ReplicatedLog, 'history'>;
     readonly changeTopology: Controller['change'];
     readonly backup: Record<
       'chunk' | 'readChunk',

@@ -23,7 +23,10 @@ import type {
   FeedReply,
   FeedRequest,
   InKeyspace,
+  ListedChanges,
   ListRemovals,
+  ListWithLogs,
+  ReadAtCut,
   ReadStates,
   ReadVersions,
   ReplicaState,
@@ -31,6 +34,7 @@ import type {
   StoreStates,
   WantedKey,
 } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { VersionFinder } from '../../../log/leader/log/log-history.ts';
 import type { FeedContext } from './feed-context.ts';
 import { listChangedKeys, listRemovedKeys } from './local-changes.ts';
 import { PrefixSet } from './prefix-set.ts';
@@ -39,6 +43,8 @@ import type { Retention } from './retention.ts';
 /** A reply takes no further object once it has this size. */
 export const OBJECTS_BYTES = 1024 * 1024;
 const WRITE_CONCURRENCY = 32;
+/** The prefixes of dropped indexes stay while other indexes are queried, so they need a limit. */
+const RECORDED_PREFIXES_MAX = 1_024;
 
 export const TOPOLOGY_CHANGING = new KvorumError(
   'NO_ANSWER',
@@ -46,6 +52,12 @@ export const TOPOLOGY_CHANGING = new KvorumError(
   'Try again.',
 );
 const FLUSHING = new KvorumError('NO_ANSWER', 'the keyspace is being flushed', 'Try again.');
+const EXPIRED = { kind: 'feed-cut-expired' } as const;
+
+interface OpenCut {
+  readonly findVersion: VersionFinder;
+  readonly floor: number;
+}
 
 export class FeedMember {
   readonly #context: FeedContext;
@@ -83,8 +95,11 @@ export class FeedMember {
         return this.#list({ ...request, prefixes: [request.prefix] }, sender);
       case 'feed-list-prefixes':
         return this.#list(request, sender);
+      case 'feed-list-logs':
+        return this.#listWithLogs(request, sender);
       case 'feed-read':
       case 'feed-read-versions':
+      case 'feed-read-at-cut':
         return this.#read(request, sender);
       case 'feed-store':
         return this.#admit(() => this.#store(request));
@@ -94,11 +109,26 @@ export class FeedMember {
   }
 
   /** A request takes its permit after the wait for marks, so that it keeps no other scan out. */
-  async #admit(work: () => Promise<FeedReply>): Promise<FeedReply> {
+  async #admit<Reply extends FeedReply>(work: () => Promise<Reply>): Promise<Reply> {
     return await this.#context.admission.run('scan', 0, work);
   }
 
-  async #list(request: ChangeRange, sender: MemberIndex | undefined): Promise<FeedReply> {
+  /** The listing waits for the sampled entries, so it has all keys that they have changed. */
+  async #listWithLogs(request: ListWithLogs, sender: MemberIndex | undefined): Promise<FeedReply> {
+    const { history } = this.#context.node.log;
+    const { keyspace, prefixes, transactionsAfter } = request;
+    // Other nodes may have asked for other prefixes.
+    const known = history.findWanted(keyspace);
+    const texts = prefixes.map((prefix) => prefix.toString('latin1'));
+    const wanted =
+      known !== undefined && texts.every((prefix) => known.covers(prefix))
+        ? known
+        : new PrefixSet([...(known?.prefixes ?? []), ...texts]).widen(RECORDED_PREFIXES_MAX);
+    const logs = history.sample(keyspace, wanted, transactionsAfter);
+    return { kind: 'feed-listed-logs', listed: await this.#list(request, sender), logs };
+  }
+
+  async #list(request: ChangeRange, sender: MemberIndex | undefined): Promise<ListedChanges> {
     const { marks } = this.#context.replica;
     const prefixes = PrefixSet.ofBuffers(request.prefixes);
     const isWanted = ({ key }: KeyAt) => prefixes.covers(key.toString('latin1'));
@@ -106,7 +136,7 @@ export class FeedMember {
     return await this.#admit(() => this.#listChanges(request, unapplied));
   }
 
-  async #listChanges(request: ChangeRange, unapplied: readonly KeyAt[]): Promise<FeedReply> {
+  async #listChanges(request: ChangeRange, unapplied: readonly KeyAt[]): Promise<ListedChanges> {
     const { engine, rebuild, rollback, watermarks } = this.#context;
     const { keyspace } = request;
     const state = rollback.settledState;
@@ -129,11 +159,14 @@ export class FeedMember {
   }
 
   async #read(
-    request: ReadStates | ReadVersions,
+    request: ReadStates | ReadVersions | ReadAtCut,
     sender: MemberIndex | undefined,
   ): Promise<FeedReply> {
-    const { clock, replica, requestMs } = this.#context;
+    const { clock, node, replica, requestMs, rollback } = this.#context;
+    const { history } = node.log;
     const { keyspace } = request;
+    const isAtCut = request.kind === 'feed-read-at-cut';
+    if (isAtCut && !(await history.waitForIntents(request.groups))) return EXPIRED;
     const endMs = clock.monotonicMs() + requestMs / 4;
     const wanted = request.keys.map((each) => {
       const needsValue = 'needsValue' in each ? each.needsValue : true;
@@ -141,25 +174,43 @@ export class FeedMember {
     });
     const options = { sender, needsMajority: true };
     await Promise.all(wanted.flatMap((at) => replica.marks.whenApplied(at, options) ?? []));
-    return await this.#admit(() => this.#readStates(wanted, endMs));
+    if (!isAtCut) return await this.#admit(() => this.#readStates(wanted, endMs));
+    const floor = (request.floor && rollback.sequenceOf(request.floor)) ?? 0;
+    const findVersion = history.openCut(keyspace, request.groups, floor);
+    return await this.#admit(() => this.#readStates(wanted, endMs, { findVersion, floor }));
   }
 
-  async #readStates(keys: readonly (KeyAt & WantedKey)[], endMs: number): Promise<FeedReply> {
+  /** Without a cut, it reads the latest copies. */
+  async #readStates(
+    keys: readonly (KeyAt & WantedKey)[],
+    endMs: number,
+    cut?: OpenCut,
+  ): Promise<FeedReply> {
     const { clock, engine, rebuild, replica } = this.#context;
     const states: ReplicaState[] = [];
     let bytes = 0;
+    let omittedSequence: number | undefined;
     for (const at of keys) {
       const isComplete = !rebuild.isRebuilding(at) && !replica.marks.isDropped(at);
       // The watermark is read first, because it may rise over a write that arrives during the read.
       const absent = this.#describeAbsence(at);
       const reading = engine.get(at);
       const stored = reading instanceof Promise ? await reading : reading;
-      const object = stored?.value ?? encodeObject(absent);
+      const version = cut === undefined ? stored : cut.findVersion(at, stored);
+      if (version === 'expired') return EXPIRED;
+      const isOmitted = cut !== undefined && version !== stored;
+      if (isOmitted) {
+        // The engine does not tell the sequence of a removal.
+        omittedSequence = Math.min(omittedSequence ?? Infinity, stored?.sequence ?? cut.floor + 1);
+      }
+      // The watermark may have risen since the cut, and must not hide the other replicas' versions.
+      const object = version?.value ?? encodeObject(isOmitted ? EMPTY_OBJECT : absent);
       states.push({ object: at.needsValue ? object : cutAfterVersion(object), isComplete });
       bytes += object.length;
       if (bytes >= OBJECTS_BYTES || clock.monotonicMs() >= endMs) break;
     }
-    return { kind: 'feed-states', states };
+    if (cut === undefined) return { kind: 'feed-states', states };
+    return { kind: 'feed-states-at-cut', states, omittedSequence };
   }
 
   #describeAbsence(at: KeyAt): StoredObject {

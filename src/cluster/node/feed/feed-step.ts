@@ -9,6 +9,7 @@ import { assert } from '../../../base/assert.ts';
 import { descends } from '../../../dynamo/causality/version-vector.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { majority } from '../../../dynamo/protocol/consistency-level.ts';
+import type { DiskState } from '../../../dynamo/protocol/disk-state.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
 import type { ListedChanges } from '../../../dynamo/protocol/messages/feed-messages.ts';
@@ -24,7 +25,14 @@ import {
 } from './change-listing.ts';
 import { CollectionPace } from './collection-pace.ts';
 import { cursorExpired } from './consumers.ts';
-import { type Cursor, type Membership, type Pass, withFinishedPass } from './cursor.ts';
+import {
+  type Cursor,
+  type Membership,
+  type Pass,
+  type Positions,
+  withFinishedPass,
+} from './cursor.ts';
+import type { Cut, CutFinder } from './cut-finder.ts';
 import type { FeedContext } from './feed-context.ts';
 import { type KeyEvent, KeyEvents, type ValueSelection } from './key-events.ts';
 import { Participants } from './participants.ts';
@@ -36,6 +44,8 @@ const LISTED_KEYS_MAX = 1_000;
 const STEP_BYTES = 4 * 1024 * 1024;
 /** The keys of the first read of a step. Their values may be large, so later reads adapt. */
 const FIRST_READ_KEYS = 256;
+/** A cut across groups needs the samples of two earlier rounds, which an idle reader lacks. */
+const SAMPLING_ROUNDS_MAX = 3;
 
 export type ResetReason = 'start' | 'flush' | 'swap' | 'data-loss';
 export type StepEvent = KeyEvent | { readonly kind: 'reset'; readonly reason: ResetReason };
@@ -45,12 +55,20 @@ export interface Selection extends ValueSelection, ListedPrefixes {
   readonly database: number;
   /** The patience of the current pass, if the selection is urgent. */
   readonly patience?: Patience;
+  /** Lets a pass of an urgent selection read all its keys at one cut. */
+  readonly cuts?: CutFinder;
   mayRead(key: Buffer): boolean;
   /**
    * Whether the reader will fail at this value. A step ends before such a changed key, unless that
    * is its first, so that the reader can report the failure before it has sent anything else.
    */
   isRefused?(key: Buffer, newest: ChunkValue): boolean;
+}
+
+export interface KeysAtCut {
+  readonly keys: readonly Buffer[];
+  /** Undefined for the latest states. */
+  readonly cut: Cut | undefined;
 }
 
 export class FeedStep {
@@ -92,9 +110,12 @@ export class FeedStep {
     this.#finishPass(this.#beginPass(listing, false));
   }
 
-  /** Rejects with CURSOR_EXPIRED, NO_ANSWER, or the error of a leader. */
+  /** Rejects with CURSOR_EXPIRED, CUT_EXPIRED, NO_ANSWER, or the error of a leader. */
   async *run(isStart: boolean): AsyncGenerator<StepEvent> {
     const { listing, reason } = await this.#listOrReset(isStart);
+    const { cuts } = this.#selection;
+    if (reason !== undefined || cuts?.cut === undefined) cuts?.abandon();
+    this.#participants.cut = cuts?.cut;
     if (reason !== undefined) yield { kind: 'reset', reason };
     const pass = this.cursor.pass ?? this.#beginPass(listing, reason !== undefined);
     const { mayRead, isRefused } = this.#selection;
@@ -110,9 +131,7 @@ export class FeedStep {
     const due = pace.listDue().map(toChangedKey);
     yield* emit(createEvents(), due);
 
-    const positions = new Map(
-      [...pass.positions].filter(([member]) => this.#participants.hasKeptUp(member)),
-    );
+    const positions = this.#limitPositions(pass.positions);
     const next = stop === undefined ? listing.next : { slot: stop.slot, after: stop.key };
     this.cursor = { ...this.cursor, paced: pace.list() };
     if (next === undefined) return this.#finishPass({ ...pass, positions });
@@ -128,7 +147,9 @@ export class FeedStep {
     });
     if (isStart) return await reset('start');
     if (this.#isSwapped) return await reset('swap');
-    const listing = await this.#list(LISTED_KEYS_MAX);
+    const { cuts } = this.#selection;
+    const choosesCut = cuts?.isWanted === true && this.cursor.pass === undefined;
+    const listing = await (choosesCut ? this.#listAndChooseCut(cuts) : this.#list(LISTED_KEYS_MAX));
     if (this.cursor.atMs < releasedMsOf(listing)) {
       throw cursorExpired('its consumer has acknowledged a later cursor');
     }
@@ -137,9 +158,33 @@ export class FeedStep {
     return { listing };
   }
 
-  #list(count: number): Promise<ChangeListing> {
+  #list(count: number, sampling?: CutFinder): Promise<ChangeListing> {
     const { prefix, prefixes } = this.#selection;
-    return listChanges(this.#participants, this.cursor, { prefix, prefixes, count });
+    return listChanges(this.#participants, this.cursor, { prefix, prefixes, count, sampling });
+  }
+
+  async #listAndChooseCut(cuts: CutFinder): Promise<ChangeListing> {
+    const { map } = this.#participants.context;
+    const hasOneGroup = map.memberCount <= map.keyspace(this.cursor.keyspace).n;
+    for (let round = 1; ; round++) {
+      const listing = await this.#list(LISTED_KEYS_MAX, cuts);
+      const hasChanges = listing.keys.length > 0 || listing.next !== undefined;
+      const needsTransactions = hasChanges && !hasOneGroup;
+      cuts.takeRound({ logs: listing.logs, floors: this.cursor.positions, needsTransactions });
+      if (cuts.cut !== undefined || round === SAMPLING_ROUNDS_MAX) return listing;
+    }
+  }
+
+  /** A member's position passes only the changes that the pass has read from that member. */
+  #limitPositions(positions: Positions): Positions {
+    const participants = this.#participants;
+    const limited = new Map<MemberIndex, DiskState>();
+    for (const [member, { run, sequence }] of positions) {
+      if (!participants.hasKeptUp(member)) continue;
+      const omitted = participants.omittedSequences.get(member) ?? Number.POSITIVE_INFINITY;
+      limited.set(member, { run, sequence: Math.min(sequence, omitted - 1) });
+    }
+    return limited;
   }
 
   async #listFromScratch(count: number): Promise<ChangeListing> {
@@ -199,11 +244,12 @@ export class FeedStep {
 export async function* readStates(
   context: FeedContext,
   selection: Selection,
-  keys: readonly Buffer[],
+  { keys, cut }: KeysAtCut,
 ): AsyncGenerator<KeyEvent> {
   assert(selection.isUrgent === true, 'no collection of the selection pauses');
   const { number } = findKeyspace(context.map.topology.served, String(selection.database));
   const participants = new Participants(context, number, { isUrgent: true });
+  participants.cut = cut;
   const options = { hasDeletes: true, isBulk: false, pace: new CollectionPace([], 0) };
   for (let unread = keys.map(toChangedKey); unread.length > 0;) {
     const stop = yield* emit(new KeyEvents(participants, selection, options), unread);

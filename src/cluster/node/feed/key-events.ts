@@ -29,9 +29,10 @@ import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
 import { hasPagedSibling } from '../../keyspace/slot-reads/whole-strings.ts';
 import type { ChangedKey } from './change-listing.ts';
 import type { CollectionPace } from './collection-pace.ts';
+import { CUT_EXPIRED } from './cut-finder.ts';
 import type { ReadOptions } from './merged-read.ts';
 import { type KeyState, readMonotonically } from './monotonic-read.ts';
-import type { Participants } from './participants.ts';
+import { Participants } from './participants.ts';
 import { type PagedHead, readPagesOfReplicas } from './replica-pages.ts';
 
 export type KeyEvent =
@@ -117,10 +118,21 @@ export class KeyEvents {
     } else if (!this.#options.pace.defer(state.key)) {
       const isFetched = this.#firstChunks.has(state) || this.#wholeCollections.has(state);
       if (!isFetched) await this.#fetchCollections(states.slice(index));
-      yield* this.#wholeCollections.has(state)
-        ? this.#takeWholeCollection(state)
-        : this.#readCollection(state);
+      if (this.#wholeCollections.has(state)) yield* this.#takeWholeCollection(state);
+      else if (this.participants.cut === undefined) yield* this.#readCollection(state);
+      else {
+        const reading = Array.fromAsync(this.#readCollection(state));
+        yield* await reading.finally(() => this.#requireUnchanged(state));
+      }
     }
+  }
+
+  /** A leader has only the latest pages. Rejects with CUT_EXPIRED if they follow the cut. */
+  async #requireUnchanged(state: KeyState): Promise<void> {
+    const { context, scope } = this.participants;
+    const participants = new Participants(context, scope.keyspace, { isUrgent: true });
+    const [latest] = (await readMonotonically(participants, [state], this.#options)) as [KeyState];
+    if (!descends(state.object.context, latest.object.context)) throw CUT_EXPIRED;
   }
 
   #needsPages({ key, object }: KeyState): boolean {

@@ -120,13 +120,18 @@ async function fetchCopies(participants: Participants, all: readonly KeyRead[]) 
   /** The index of the first key that a reply had no room for. */
   let end = all.length;
   await participants.askAll({
-    expected: 'feed-states',
+    expected: participants.cut === undefined ? 'feed-states' : 'feed-states-at-cut',
     createRequest: (member) => {
       const reads = all.filter((read) => isSource(read, member));
       asked.set(member, reads);
       return reads.length === 0 ? undefined : createRequest(participants, reads, member);
     },
-    takeReply: (member, { states }) => {
+    takeReply: (member, reply) => {
+      const { states } = reply;
+      if (reply.kind === 'feed-states-at-cut' && reply.omittedSequence !== undefined) {
+        const lowest = participants.omittedSequences.get(member) ?? Number.POSITIVE_INFINITY;
+        participants.omittedSequences.set(member, Math.min(lowest, reply.omittedSequence));
+      }
       const reads = asked.get(member) as readonly KeyRead[];
       for (const [index, state] of states.entries()) reads[index]?.copies.set(member, state);
       const firstUnread = reads[states.length];
@@ -138,19 +143,21 @@ async function fetchCopies(participants: Participants, all: readonly KeyRead[]) 
 }
 
 function createRequest(
-  { scope }: Participants,
+  { cut, scope }: Participants,
   reads: readonly KeyRead[],
   member: MemberIndex,
 ): FeedRequest {
   const needsValue = ({ supplier }: KeyRead) => supplier === undefined || supplier === member;
-  if (reads.every(needsValue)) {
+  if (cut === undefined && reads.every(needsValue)) {
     return { ...scope, kind: 'feed-read', keys: reads.map(({ changed }) => changed) };
   }
   const keys = reads.map((read) => {
     const { slot, key } = read.changed;
     return { slot, key, needsValue: needsValue(read) };
   });
-  return { ...scope, kind: 'feed-read-versions', keys };
+  if (cut === undefined) return { ...scope, kind: 'feed-read-versions', keys };
+  const { floors, groups } = cut;
+  return { ...scope, kind: 'feed-read-at-cut', keys, groups, floor: floors.get(member) };
 }
 
 /** Returns the reads before `end`, but so few that their objects can be written back at once. */

@@ -19,6 +19,7 @@ import type {
 import { mayCountRebuilding } from '../../../dynamo/protocol/quorum-requirement.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../../dynamo/protocol/undecided.ts';
 import type { Pass } from './cursor.ts';
+import { CUT_EXPIRED, type Cut } from './cut-finder.ts';
 import type { FeedContext, UnawaitedRequest } from './feed-context.ts';
 import { TOPOLOGY_CHANGING } from './feed-member.ts';
 import type { Patience } from './patience.ts';
@@ -62,9 +63,14 @@ export class Participants {
   /** Whether the step may go on with a majority. */
   readonly mayHurry: boolean;
   readonly patience: Patience | undefined;
+  /** The cut at which the keys are read. Without it, their latest states are read. */
+  cut: Cut | undefined;
+  /** For each member, the lowest sequence of the copies that it has omitted for the cut. */
+  readonly omittedSequences = new Map<MemberIndex, number>();
   readonly #pass: Pass | undefined;
   #lastRefusal = '';
   #hasMetIntent = false;
+  #hasCutExpired = false;
 
   constructor(context: FeedContext, keyspace: KeyspaceNumber, options: ParticipantOptions) {
     const { isUrgent = false, pass, patience } = options;
@@ -163,6 +169,7 @@ export class Participants {
     if (response.kind === expected) return response as ReplyOf<Kind>;
     if (response.kind === 'refused')
       this.#lastRefusal = ` (${map.nameOf(member)}: ${response.why})`;
+    this.#hasCutExpired ||= response.kind === 'feed-cut-expired';
     this.#hasMetIntent ||= reportsUndecided(response);
     if (clock.monotonicMs() - sentMs > requestMs / 2) timedOutMs.set(member, clock.monotonicMs());
     this.members.delete(member);
@@ -210,6 +217,7 @@ export class Participants {
   }
 
   noMajority(slot: Slot): KvorumError {
+    if (this.#hasCutExpired) return CUT_EXPIRED;
     const why = this.#hasMetIntent
       ? UNDECIDED_TRANSACTION.message
       : `the feed needs a majority of the replicas of slot ${slot}${this.#lastRefusal}`;

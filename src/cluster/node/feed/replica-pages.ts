@@ -5,14 +5,16 @@
 // older than the head. Every change of a collection writes its head last. So a page belongs to the
 // head unless it was written at a later position of the log.
 //
-// Replicas keep no old pages. A collection that has changed since its head was read is therefore
-// left to its leader, which can freeze it (key-events.ts).
+// Replicas keep old pages only for the reads at a cut. In any other read, a collection that has
+// changed since its head was read is left to its leader, which can freeze it (key-events.ts).
 
 import { LOG, positionIn } from '../../../dynamo/causality/position.ts';
+import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
 import { type Chunk, TOKEN_COUNT } from '../../../dynamo/protocol/messages/collection-chunks.ts';
-import { pageKey } from '../../../dynamo/protocol/page-keys.ts';
+import { ANCHOR, pageKey } from '../../../dynamo/protocol/page-keys.ts';
 import { bytesOfPage, idOf } from '../../../log/leader/pages/anchor.ts';
+import { isFlushedHead } from '../../../log/leader/pages/flushed-heads.ts';
 import { decodeEnvelope, sizeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { pagesOfHead } from '../../../parts/datatypes/head.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
@@ -41,7 +43,7 @@ export async function readPagesOfReplicas<Head extends PagedHead>(
   collections: readonly Head[],
   { isBulk }: ReadOptions,
 ): Promise<ReadonlyMap<Head, Chunk['pages']>> {
-  const readable = collections.filter(({ head }) => !mayBeFlushed(participants, head));
+  const readable = await omitFlushed(participants, collections);
   const totalBytes = readable.reduce((sum, { head }) => sum + sizeOfValue(head), 0);
   const options = { isBulk: isBulk || totalBytes >= BULK_BYTES };
   const found = new Map<PagedHead, Chunk['pages'][number][]>(readable.map((each) => [each, []]));
@@ -86,8 +88,22 @@ function findPageOf(participants: Participants, head: Sibling, read: KeyRead): B
   return isLater || !hasCompleteMajority(participants, read) ? undefined : bytesOfPage(read.merged);
 }
 
-/** Only the leader can tell whether such a head has outlived a flush (pages/flushed-heads.ts). */
-function mayBeFlushed({ context, scope }: Participants, head: Sibling): boolean {
+/** Leaves the heads that may have outlived a flush to the leader (pages/flushed-heads.ts). */
+async function omitFlushed<Head extends PagedHead>(
+  participants: Participants,
+  collections: readonly Head[],
+): Promise<readonly Head[]> {
+  const { context, scope } = participants;
   const position = positionIn(context.watermarks.keyspaceWatermarkOf(scope.keyspace));
-  return position > 0 && idOf(head) <= Math.max(position, TOKEN_COUNT);
+  if (position === 0) return collections;
+  // Only the anchor tells the age of a restored collection.
+  const restored = collections.filter(({ head }) => idOf(head) <= TOKEN_COUNT);
+  const anchors = restored.flatMap((each) => namePages(each, [ANCHOR]));
+  const reads =
+    anchors.length > 0 ? await readMerged(participants, anchors, { isBulk: false }) : [];
+  const objects = new Map(reads.map(({ merged }, index) => [restored[index], merged]));
+  return collections.filter((each) => {
+    const pageOf = () => objects.get(each) ?? EMPTY_OBJECT;
+    return !isFlushedHead(each.head, each.slot, { position, pageOf });
+  });
 }

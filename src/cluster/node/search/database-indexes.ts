@@ -78,8 +78,9 @@ export class DatabaseIndexes {
   }
 
   /**
-   * Resolves with an index that has all writes which were acknowledged before the call. Rejects
-   * with OUT_OF_MEMORY, OVERLOADED, NO_ANSWER, CLOSED, and the errors of `checkActive`.
+   * Resolves with an index that has all writes which were acknowledged before the call, and
+   * is settled. Rejects with OUT_OF_MEMORY, OVERLOADED, NO_ANSWER, CLOSED, and the errors of
+   * `checkActive`.
    */
   async catchUp(index: HeldIndex, checkActive: () => void): Promise<SearchIndex> {
     const checkWait = limitWait(this.#context, index, {
@@ -98,7 +99,7 @@ export class DatabaseIndexes {
       } finally {
         this.#shared.waitingCount -= 1;
       }
-    } while (!this.isReady(index));
+    } while (!this.isReady(index) || index.settled === undefined);
     return index.documents.index;
   }
 
@@ -168,15 +169,16 @@ export class DatabaseIndexes {
     const pass = this.#turns.run(async () => {
       this.#nextPasses.delete(scope);
       const alone = scope === 'all' ? undefined : this.#followAlone(scope);
-      await (alone?.runPass(this.#context.checkOpen) ?? this.#runSharedPass());
+      const options = { isAwaited: this.#shared.waitingCount > 0 };
+      await (alone?.runPass(this.#context.checkOpen, options) ?? this.#runSharedPass(options));
     });
     void waiters.settleWith(pass);
     return waiters;
   }
 
-  async #runSharedPass(): Promise<void> {
+  async #runSharedPass(options: { readonly isAwaited: boolean }): Promise<void> {
     try {
-      await this.#shared.runPass(this.#context.checkOpen);
+      await this.#shared.runPass(this.#context.checkOpen, options);
       this.#alone = undefined;
     } catch (error) {
       if (isUndecided(error)) this.#alone ??= new Map();

@@ -2,6 +2,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
+import { CUT_EXPIRED } from '../feed/cut-finder.ts';
 import type { SearchContext } from './search-context.ts';
 
 const RETRY_PAUSE_MS = 20;
@@ -25,7 +26,7 @@ export async function retryRead<Result>(
     } catch (error) {
       const isTransient =
         error instanceof KvorumError && !FINAL_CODES.some((code) => code === error.code);
-      if (!isTransient) throw error;
+      if (!isTransient || error === CUT_EXPIRED) throw error;
       const nowMs = clock.monotonicMs();
       if (failing?.epoch !== view.epoch) failing = { epoch: view.epoch, endMs: nowMs + requestMs };
       if (nowMs < failing.endMs) continue;

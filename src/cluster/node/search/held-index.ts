@@ -4,9 +4,12 @@
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { IndexDefinition } from '../../../parts/search/definition.ts';
+import type { Snapshot } from '../../../parts/search/document-store.ts';
+import type { SearchIndex } from '../../../parts/search/search-index.ts';
 import type { Source } from '../../../parts/search/source.ts';
 import type { IndexRecord } from '../../topology/index-records.ts';
 import type { Cursor } from '../feed/cursor.ts';
+import type { Cut } from '../feed/cut-finder.ts';
 import { readDocuments } from './document-reads.ts';
 import { isDocument, type KeyContent } from './documents.ts';
 import { IndexFile } from './index-file.ts';
@@ -42,6 +45,14 @@ export interface HeldIndexOptions {
   readonly measureUsedShare: () => number;
 }
 
+/** One state of an index, and of the documents behind it. */
+export interface IndexSnapshot {
+  /** The caller must close it. */
+  readonly snapshot: Snapshot;
+  /** Like HeldIndex.readDocuments. It also rejects with CUT_EXPIRED. */
+  readonly readDocuments: HeldIndex['readDocuments'];
+}
+
 export interface Overflow {
   readonly error: KvorumError;
   /** The monotonic time at which the index was given up. */
@@ -59,6 +70,11 @@ export class HeldIndex {
   overflow: Overflow | undefined;
   /** The time that the latest build has taken, whether or not it has succeeded. */
   buildMs = 0;
+  /**
+   * Defined from the end of a pass at a cut until the next change of the documents. Before
+   * CUT_RELEASE, every pass settles the index without a cut.
+   */
+  settled: { readonly cut: Cut | undefined } | undefined;
   readonly #context: SearchContext;
   readonly #options: HeldIndexOptions;
   readonly #routes: IndexRoutes<HeldIndex>;
@@ -97,13 +113,15 @@ export class HeldIndex {
   };
 
   /**
-   * Reads the current documents of some keys. Rejects with the errors of the feed, and with those
-   * of `checkActive`, which is called regularly. No document is visited after that.
+   * Reads the documents of some keys, at a cut or else as they are now. Rejects with the errors of
+   * the feed, and with those of `checkActive`, which is called regularly. No document is visited
+   * after that.
    */
   readonly readDocuments = async (
     keys: readonly string[],
     visit: (key: string, source?: Source) => Promise<void>,
     checkActive: () => void,
+    cut?: Cut,
   ): Promise<void> => {
     const { checkOpen, clock, view } = this.#context;
     let state: 'reading' | 'visiting' | 'ended' = 'reading';
@@ -114,6 +132,7 @@ export class HeldIndex {
     const reading = readDocuments(this.#context, {
       routes: this.#routes,
       keys,
+      cut,
       checkActive: checkWanted,
       visit: async (key, content) => {
         checkWanted();
@@ -132,10 +151,22 @@ export class HeldIndex {
     }
   };
 
+  /** Returns undefined unless the index is settled, and still has these documents. */
+  readonly openSnapshot = (index: SearchIndex): IndexSnapshot | undefined => {
+    if (this.settled === undefined || index !== this.#documents.index) return undefined;
+    const { cut } = this.settled;
+    return {
+      snapshot: index.openSnapshot(),
+      readDocuments: (keys, visit, checkActive) =>
+        this.readDocuments(keys, visit, checkActive, cut),
+    };
+  };
+
   /** Replaces or removes a document. Only one call may run at a time. */
   *apply(key: string, content: KeyContent): Steps<void> {
     const { counters } = this.#context;
     const documents = this.#documents;
+    this.settled = undefined;
     const steps = documents.apply(
       key,
       content?.type === this.definition.keyType ? content : undefined,
@@ -161,6 +192,7 @@ export class HeldIndex {
 
   /** Running queries keep the earlier documents, which are complete. */
   clear(): void {
+    this.settled = undefined;
     this.#documents = new IndexedDocuments(this.definition);
     this.#unsavedCount = 0;
     if (this.#saved !== undefined) void this.#removeFile();

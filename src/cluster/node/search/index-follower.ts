@@ -7,14 +7,20 @@
 // A pass lists what a majority of each slot's replicas has changed. So a pass that begins after a
 // query has arrived delivers every write that was acknowledged before the query.
 //
+// A pass for which queries wait reads all its keys at one cut, so the indexes end with whole
+// transactions. If the replicas lack a version for that, it reads the latest states instead, and
+// the queries wait for a further pass. Each cut includes all states that were read before its pass.
+//
 // Invariant: each index has all changes up to the cursor. An index may have later changes too,
 // because a key that is delivered again has the same state or a later state.
 
 import { assert } from '../../../base/assert.ts';
 import { hasCode } from '../../../base/errors.ts';
+import { CUT_RELEASE } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import type { FeedReader, PositionEvent } from '../feed/change-feed.ts';
 import { type Cursor, takeOlderCursor } from '../feed/cursor.ts';
+import { CUT_EXPIRED, CutFinder } from '../feed/cut-finder.ts';
 import type { StepEvent } from '../feed/feed-step.ts';
 import { Patience } from '../feed/patience.ts';
 import { readDocuments } from './document-reads.ts';
@@ -46,6 +52,7 @@ export class IndexFollower {
   readonly #context: SearchContext;
   readonly #database: number;
   readonly #indexes = new Set<HeldIndex>();
+  readonly #cuts = new CutFinder();
   #knownRoutes: IndexRoutes<HeldIndex> | undefined;
   #cursor: Cursor | undefined;
 
@@ -108,12 +115,19 @@ export class IndexFollower {
    * Delivers all writes that were acknowledged before the call. Returns the number of steps.
    * Rejects with NO_ANSWER, and with the errors of `checkActive`.
    */
-  async runPass(checkActive: () => void): Promise<number> {
+  async runPass(checkActive: () => void, { isAwaited = false } = {}): Promise<number> {
+    const { counters, map } = this.#context;
+    const cuts = this.#cuts;
+    cuts.abandon();
     // A pass that has failed midway began before the waiting queries arrived.
     if (this.#cursor?.pass !== undefined) await this.#runSteps(checkActive);
-    this.#context.counters.passes += 1;
-    const stepCount = await this.#runSteps(checkActive);
+    counters.passes += 1;
     await this.#rereadOutdated(checkActive);
+    const hasCuts = map.hasRelease(CUT_RELEASE);
+    cuts.beginPass({ isWanted: isAwaited && hasCuts });
+    const stepCount = await this.#runSteps(checkActive);
+    const { cut } = cuts;
+    for (const index of this.#indexes) index.settled = cut || !hasCuts ? { cut } : undefined;
     return stepCount;
   }
 
@@ -137,14 +151,16 @@ export class IndexFollower {
   async #runSteps(checkActive: () => void): Promise<number> {
     const patience = new Patience(this.#context.clock);
     let ahead: Promise<FetchedStep> | undefined;
-    const takeStep = async () => {
+    const takeStep = async (): Promise<FetchedStep> => {
       const fetching = ahead ?? this.#fetch(this.#cursor, patience);
       ahead = undefined;
       try {
         return await fetching;
       } catch (error) {
         if (hasCode(error, 'CURSOR_EXPIRED')) this.restart();
-        throw error;
+        if (error !== CUT_EXPIRED) throw error;
+        this.#cuts.abandon();
+        return await takeStep();
       }
     };
     let stepCount = 0;
@@ -165,7 +181,8 @@ export class IndexFollower {
   async #fetch(cursor: Cursor | undefined, patience: Patience): Promise<FetchedStep> {
     const routes = this.#routes;
     const events: StepEvent[] = [];
-    for await (const event of this.#context.feed.step({ ...routes.reader, patience }, cursor)) {
+    const reader = { ...routes.reader, patience, cuts: this.#cuts };
+    for await (const event of this.#context.feed.step(reader, cursor)) {
       if (event.kind === 'position') return { routes, events, position: event };
       events.push(event);
     }

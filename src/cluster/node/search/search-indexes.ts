@@ -5,7 +5,7 @@
 //   changes       from the change feed, once for each database (database-indexes.ts)
 //
 // Every node builds every index, at the latest in its next upkeep, and keeps it current from then
-// on. No write knows of any index.
+// on. No write waits for any index.
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
@@ -30,6 +30,9 @@ import {
 import { extendsDefinition } from './used-fields.ts';
 import { waitWhileActive } from './waiters.ts';
 
+export { CUT_EXPIRED } from '../feed/cut-finder.ts';
+export type { IndexSnapshot } from './held-index.ts';
+
 /** Without queries, the indexes read the changes this often, so that no query finds a backlog. */
 const UPKEEP_INTERVAL_MS = 5_000;
 /** A dropped index stays this long, because some programs drop and create theirs at each start. */
@@ -53,7 +56,7 @@ export interface SearchFigures extends SearchCounters {
 }
 
 /** An index that has every write which was acknowledged before it was opened. */
-export interface OpenedIndex<Prepared> extends Pick<HeldIndex, 'readDocuments'> {
+export interface OpenedIndex<Prepared> extends Pick<HeldIndex, 'openSnapshot' | 'readDocuments'> {
   readonly index: SearchIndex;
   readonly prepared: Prepared;
 }
@@ -278,7 +281,7 @@ export class SearchIndexes {
     const held = earlier ?? latest;
     const index = await database.catchUp(held, use.checkActive);
     this.#memory.update(held);
-    return { index, prepared, readDocuments: held.readDocuments };
+    return { index, prepared, openSnapshot: held.openSnapshot, readDocuments: held.readDocuments };
   }
 
   /** Returns a complete index from before FT.ALTER, if it has all fields that the query needs. */

@@ -17,6 +17,14 @@ import {
   SLOT,
   VARINT,
 } from '../field-codec.ts';
+import {
+  GROUP_CUT,
+  GROUP_POSITION,
+  type GroupCut,
+  type GroupPosition,
+  LOG_SAMPLE,
+  type LogSample,
+} from './log-samples.ts';
 
 export type FeedRequest =
   | ListChanges
@@ -25,8 +33,21 @@ export type FeedRequest =
   | ReadVersions
   | StoreStates
   | ShareProgress
-  | ListRemovals;
-export type FeedReply = ListedChanges | States | StoredStates | SharedProgress | ListedRemovals;
+  | ListRemovals
+  | ListWithLogs
+  | ReadAtCut;
+export type FeedReply =
+  | ListedChanges
+  | States
+  | StoredStates
+  | SharedProgress
+  | ListedRemovals
+  | ListedWithLogs
+  | StatesAtCut
+  | { readonly kind: 'feed-cut-expired' };
+
+/** The first release that knows ListWithLogs and ReadAtCut. */
+export const CUT_RELEASE = 8;
 
 export function isFeedRequest(request: { readonly kind: string }): request is FeedRequest {
   return request.kind.startsWith('feed-');
@@ -114,6 +135,34 @@ export interface States {
   readonly states: readonly ReplicaState[];
 }
 
+/** A listing after which the receiver keeps the versions that logged writes replace. */
+export interface ListWithLogs extends ChangeRange {
+  readonly kind: 'feed-list-logs';
+  /** Undefined if the sender needs no transactions. */
+  readonly transactionsAfter: readonly GroupPosition[] | undefined;
+}
+
+export interface ListedWithLogs {
+  readonly kind: 'feed-listed-logs';
+  readonly listed: Body<ListedChanges>;
+  readonly logs: readonly LogSample[];
+}
+
+/** The reply is `feed-cut-expired` if the receiver lacks a version that the cut needs. */
+export interface ReadAtCut extends InKeyspace {
+  readonly kind: 'feed-read-at-cut';
+  readonly keys: readonly WantedKey[];
+  readonly groups: readonly GroupCut[];
+  /** A state of the receiver's disk from before the cut was chosen. Its writes are in the cut. */
+  readonly floor: DiskState | undefined;
+}
+
+export interface StatesAtCut extends Body<States> {
+  readonly kind: 'feed-states-at-cut';
+  /** The lowest sequence of the stored copies that the reply omits because they follow the cut. */
+  readonly omittedSequence: number | undefined;
+}
+
 export interface KeyedObject extends SlotKey {
   readonly object: Buffer;
 }
@@ -178,6 +227,7 @@ export const DISK_STATE = record<DiskState>({ run: VARINT, sequence: VARINT });
 export const SCAN_POSITION = record<ScanPosition>({ slot: SLOT, after: optional(BYTES) });
 const IN_KEYSPACE = { keyspace: KEYSPACE, epoch: VARINT };
 const KEYS = list(record<SlotKey>({ slot: SLOT, key: BYTES }));
+const WANTED_KEYS = list(record<WantedKey>({ slot: SLOT, key: BYTES, needsValue: FLAG }));
 const PROGRESS = list(
   record<ConsumerProgress>({ id: VARINT, currentMs: VARINT, releasedMs: VARINT }),
 );
@@ -211,17 +261,38 @@ export const FEED_LISTED = record<Body<ListedChanges>>({
 
 export const FEED_READ = record<Body<ReadStates>>({ ...IN_KEYSPACE, keys: KEYS });
 
-export const FEED_READ_VERSIONS = record<Body<ReadVersions>>({
-  ...IN_KEYSPACE,
-  keys: list(record<WantedKey>({ slot: SLOT, key: BYTES, needsValue: FLAG })),
+export const FEED_READ_VERSIONS = record<Body<ReadVersions>>({ ...IN_KEYSPACE, keys: WANTED_KEYS });
+
+const REPLICA_STATES = checked(
+  list(record<ReplicaState>({ object: BYTES, isComplete: FLAG })),
+  ({ length }) => length > 0,
+  'a reply has no state',
+);
+
+export const FEED_STATES = record<Body<States>>({ states: REPLICA_STATES });
+
+export const FEED_LIST_LOGS = record<Body<ListWithLogs>>({
+  ...CHANGES,
+  prefixes: list(BYTES),
+  count: VARINT,
+  transactionsAfter: optional(list(GROUP_POSITION)),
 });
 
-export const FEED_STATES = record<Body<States>>({
-  states: checked(
-    list(record<ReplicaState>({ object: BYTES, isComplete: FLAG })),
-    ({ length }) => length > 0,
-    'a reply has no state',
-  ),
+export const FEED_LISTED_LOGS = record<Body<ListedWithLogs>>({
+  listed: FEED_LISTED,
+  logs: list(LOG_SAMPLE),
+});
+
+export const FEED_READ_AT_CUT = record<Body<ReadAtCut>>({
+  ...IN_KEYSPACE,
+  keys: WANTED_KEYS,
+  groups: list(GROUP_CUT),
+  floor: optional(DISK_STATE),
+});
+
+export const FEED_STATES_AT_CUT = record<Body<StatesAtCut>>({
+  states: REPLICA_STATES,
+  omittedSequence: optional(VARINT),
 });
 
 export const FEED_STORE = record<Body<StoreStates>>({

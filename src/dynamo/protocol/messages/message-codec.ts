@@ -57,15 +57,19 @@ import { INTENT_SUMMARY } from './commit-codec.ts';
 import { ACCEPTED, BALLOT } from './consensus-messages.ts';
 import {
   FEED_LIST,
+  FEED_LIST_LOGS,
   FEED_LIST_PREFIXES,
   FEED_LIST_REMOVALS,
   FEED_LISTED,
+  FEED_LISTED_LOGS,
   FEED_READ,
+  FEED_READ_AT_CUT,
   FEED_READ_VERSIONS,
   FEED_REMOVALS,
   FEED_SHARE,
   FEED_SHARED,
   FEED_STATES,
+  FEED_STATES_AT_CUT,
   FEED_STORE,
 } from './feed-messages.ts';
 import { readCoordinatedMany, writeCoordinatedMany } from './forwarded-items.ts';
@@ -387,6 +391,8 @@ const REQUESTS: Formats<Request> = {
   'feed-list-removals': [114, FEED_LIST_REMOVALS],
   'feed-list-prefixes': [115, FEED_LIST_PREFIXES],
   'feed-read-versions': [116, FEED_READ_VERSIONS],
+  'feed-list-logs': [117, FEED_LIST_LOGS],
+  'feed-read-at-cut': [118, FEED_READ_AT_CUT],
   'transfer-survey': [130, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
   'transfer-plan': [131, record({ range: TRANSFER_RANGE, sequence: VARINT })],
   'transfer-write': [
@@ -533,6 +539,9 @@ const REPLIES: Formats<Reply> = {
   'feed-stored': [112, NOTHING],
   'feed-shared': [113, FEED_SHARED],
   'feed-removals': [114, FEED_REMOVALS],
+  'feed-listed-logs': [117, FEED_LISTED_LOGS],
+  'feed-states-at-cut': [118, FEED_STATES_AT_CUT],
+  'feed-cut-expired': [119, NOTHING],
   'transfer-surveyed': [130, TRANSFER_SURVEYED],
   'transfer-planned': [131, record({ range: TRANSFER_RANGE, entries: VARINT, bytes: VARINT })],
   'transfer-written': [132, TRANSFER_WRITTEN],

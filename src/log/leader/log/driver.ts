@@ -36,6 +36,7 @@ import { isFarAppend, shareAppends } from './far-appends.ts';
 import type { Candidacy, Group } from './group.ts';
 import { LeaseholderWaits } from './leaseholder-waits.ts';
 import type { LogContext } from './log-context.ts';
+import type { LogHistory } from './log-history.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 
 /**
@@ -57,6 +58,7 @@ export class Driver {
   readonly appends: AbridgedAppends;
   readonly #context: LogContext;
   readonly #replies: RememberedReplies;
+  readonly #history: LogHistory;
   readonly #applier: Applier;
   readonly #leaseholderWaits: LeaseholderWaits;
   /** The groups that have something to send at the end of the event-loop tick. */
@@ -68,7 +70,8 @@ export class Driver {
   #skipTimer: Timer | undefined;
   #isStopped = false;
 
-  constructor(context: LogContext, replies: RememberedReplies) {
+  constructor(context: LogContext, replies: RememberedReplies, history: LogHistory) {
+    this.#history = history;
     this.#context = context;
     this.#replies = replies;
     this.#applier = new Applier(context, (group) => this.step(group, { kind: 'apply-paused' }));
@@ -85,6 +88,7 @@ export class Driver {
   /** Ends the ticks. Followers go on responding. */
   stop(): void {
     this.#isStopped = true;
+    this.#history.stop();
     for (const timer of this.#tickTimers.values()) timer.cancel();
   }
 
@@ -371,6 +375,7 @@ export class Driver {
     let position = 0;
     try {
       for (const entry of entries) {
+        this.#history.record(group, entry);
         const applying = this.#applier.apply(group, entry);
         if (applying !== undefined) {
           void this.#awaitApply(group, applying, { entry, previous: position });

@@ -35,12 +35,13 @@ export function scanMatches(
   options: ScanOptions,
   context: StageContext,
 ): RowStream {
-  const { plan, loader, onMatch, mayRead, nowMs } = options;
+  const { plan, loader, onMatch, mayRead, nowMs, snapshot } = options;
   const { search } = plan.request;
   const found: Row[] = [];
   const hitOptions: CollectOptions = {
     nowMs,
     mayRead,
+    snapshot,
     isScored: search.hasScores,
     collect(hit, document) {
       onMatch(hit.key);

@@ -31,11 +31,10 @@ export function findTagField({ fieldsByName }: IndexDefinition, name: string): F
 export function* listTagValues(
   store: DocumentStore,
   field: Field,
-  { nowMs, mayRead, memory }: TagOptions,
+  { nowMs, mayRead, memory, snapshot = store.openSnapshot() }: TagOptions,
 ): Steps<TagValues> {
   const values: TagValues = { tags: [], keys: [] };
   const meter = new WorkMeter();
-  const snapshot = store.openSnapshot();
   try {
     for (const { value, documents } of store.getDictionary(field).iterateFrom('')) {
       for (const document of documents) {

@@ -28,6 +28,8 @@ export interface Visibility {
    * all words count as equally rare, and all documents as equally long.
    */
   readonly mayRead?: KeyFilter | undefined;
+  /** The query sees this snapshot instead of the current documents, and closes it. */
+  readonly snapshot?: Snapshot | undefined;
 }
 
 export type MatchRequest = Pick<SearchRequest, 'keys' | 'query'>;
@@ -57,7 +59,7 @@ export class Matches {
       mayRead: visibility.mayRead,
       scoring: request.query.scoring,
     });
-    this.#snapshot = store.openSnapshot();
+    this.#snapshot = visibility.snapshot ?? store.openSnapshot();
   }
 
   /** The matches are valid while `use` runs. */

@@ -22,7 +22,7 @@ function countValues(t: TestContext, nodes: readonly Node[], reader?: Node) {
     t.mock.method(member, 'respond', async (request: FeedRequest, sender: number) => {
       const reply = await respond(request, sender);
       sent.kinds.add(request.kind);
-      if (reply.kind === 'feed-states' && sender === (reader?.servers.number ?? sender)) {
+      if ('states' in reply && sender === (reader?.servers.number ?? sender)) {
         sent.values += reply.states.filter(({ object }) => object.length > 500).length;
       }
       return reply;
@@ -38,7 +38,7 @@ function countChunks(t: TestContext, { backup }: Node): () => number {
 }
 
 function readsPages(request: FeedRequest): boolean {
-  return request.kind === 'feed-read' && request.keys.some(isPage);
+  return request.kind === 'feed-read-at-cut' && request.keys.some(isPage);
 }
 
 function findFields(reply: Value): Record<string, Value> {
@@ -153,7 +153,7 @@ test('no kind of write makes the read of a large document need its leader', asyn
   }
 });
 
-test('a document that changes before its pages are read comes from its leader', async (t) => {
+test('a document that changes before its pages are read is returned as it was', async (t) => {
   const { scenario, cluster, world, nodeOf, find } = await beginSearch();
   const write = (version: string) => {
     const fields = ['a', version.repeat(3_000), 'b', version.repeat(3_000)];
@@ -168,13 +168,13 @@ test('a document that changes before its pages are read comes from its leader', 
   await write('2');
   for (const { release } of holds) release();
   const { a, b, 'new 2': added } = findFields(await world.settle(reply));
-  deepEqual([a, b, added, chunkCount()], ['2'.repeat(3_000), '2'.repeat(3_000), PADDING, 1]);
+  deepEqual([a, b, added, chunkCount()], ['1'.repeat(3_000), '1'.repeat(3_000), undefined, 0]);
 });
 
 test('TIMEOUT ends the wait for the documents of a result', async (t) => {
   const { scenario, cluster, world, nodeOf, find } = await beginSearch();
   await find('n2');
-  const isRead = ({ kind }: FeedRequest) => kind === 'feed-read';
+  const isRead = ({ kind }: FeedRequest) => kind === 'feed-read-at-cut';
   const holds = cluster.names.map((name) => holdRequests(t, nodeOf(name), isRead));
   const endMs = world.nowMs + REQUEST_MS / 2;
   const query = ['FT.SEARCH', 'docs', '*', 'TIMEOUT', 100];

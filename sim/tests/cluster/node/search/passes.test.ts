@@ -20,10 +20,10 @@ function countWork(t: TestContext, { feed: { member } }: Node) {
   const respond = member.respond.bind(member);
   t.mock.method(member, 'respond', async (request: FeedRequest, sender: number) => {
     const reply = await respond(request, sender);
-    if (reply.kind === 'feed-states') work.readKeys += reply.states.length;
-    if (reply.kind === 'feed-listed') {
+    if ('states' in reply) work.readKeys += reply.states.length;
+    if (reply.kind === 'feed-listed' || reply.kind === 'feed-listed-logs') {
       work.listings += 1;
-      work.listedKeys += reply.keys.length;
+      work.listedKeys += ('listed' in reply ? reply.listed : reply).keys.length;
     }
     return reply;
   });
@@ -134,7 +134,7 @@ test('a member whose copy was not awaited keeps its position', async (t) => {
   await find('n1');
   await scenario.send('n1', 'HSET', 'doc:3', 'color', 'red');
   await world.runFor(100);
-  const hold = holdRequests(t, nodeOf('n3'), ({ kind }) => kind === 'feed-read');
+  const hold = holdRequests(t, nodeOf('n3'), ({ kind }) => kind.startsWith('feed-read'));
   const work = countWork(t, nodeOf('n3'));
   deepEqual(await scenario.send('n1', 'FT.SEARCH', 'docs', '*', 'LIMIT', 0, 0), [3]);
   equal(hold.count, 1);

@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { CUT_RELEASE } from '../../../../../src/dynamo/protocol/messages/feed-messages.ts';
 import { createFields, type SourceKey } from '../../../../cluster/load-batches.ts';
 import { ReplyError } from '../../../../cluster/redis-client.ts';
 import { LoadScenario } from '../../../../scenarios/test-load-scenario.ts';
@@ -137,8 +138,8 @@ test('keys and fields leave the results at their expiry, before the feed reports
   equal(await countDocuments('n2'), 1);
 });
 
-test('a document that changes after the pass is tested again when it is read', async (t) => {
-  const { scenario, cluster, nodeOf } = await beginSearch();
+test('without cuts, a document that changes after the pass is tested again', async (t) => {
+  const { scenario, cluster, nodeOf } = await beginSearch(3, { release: CUT_RELEASE - 1 });
   await scenario.send('n1', 'HSET', 'doc:2', 'color', 'red');
   const { feed } = nodeOf('n2');
   const readKeys = feed.readKeys.bind(feed);

@@ -4,12 +4,17 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../../src/base/ids.ts';
 import { ChangeFeed } from '../../../../../src/cluster/node/feed/change-feed.ts';
+import { CutFinder, type SampledRound } from '../../../../../src/cluster/node/feed/cut-finder.ts';
 import { RELEASE_DELAY_MS } from '../../../../../src/cluster/node/feed/retention.ts';
 import { parseIndexFileName } from '../../../../../src/cluster/node/search/index-file.ts';
+import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import { CUT_RELEASE } from '../../../../../src/dynamo/protocol/messages/feed-messages.ts';
 import { seedsFrom } from '../../../../../test/support/inputs/test-repeats.ts';
 import { RedisCluster } from '../../../../cluster/redis-cluster.ts';
 import { runSearch } from '../../../../runs/search-run.ts';
+import { keepSpread } from '../../../../runs/spread-keyspaces.ts';
 import { beginSearch, CREATE, UPKEEP_MS } from '../../../../scenarios/test-search-scenario.ts';
+import { QueriedTransfersWorkload } from '../../../../workloads/queried-transfers-workload.ts';
 import { SearchWorkload } from '../../../../workloads/search-workload.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
@@ -55,8 +60,10 @@ test('canary: a query that does not wait for a pass is caught', async (t) => {
   let count = 0;
   const findings = await runWithDefect(t, (step) => {
     return async function* (reader, cursor) {
-      if (cursor !== undefined && ++count % 2 === 0) yield { kind: 'position', cursor };
-      else yield* step(reader, cursor);
+      if (cursor !== undefined && ++count % 2 === 0) {
+        reader.cuts?.takeRound({ logs: [], floors: cursor.positions, needsTransactions: false });
+        yield { kind: 'position', cursor };
+      } else yield* step(reader, cursor);
     };
   });
   match(findings, /wrong query: .* misses doc/);
@@ -71,6 +78,41 @@ test('canary: an index that keeps deleted keys is caught', async (t) => {
     };
   });
   match(findings, /wrong query: .* counts too many/);
+});
+
+/** Runs transfers and queries without pauses and without faults. */
+async function runTransfers(size: number, { release = CUT_RELEASE } = {}) {
+  const world = new SimWorld(1);
+  const options = { storage: {}, keyspaces: [keepSpread(DEFAULT_KEYSPACE)], release };
+  const cluster = await RedisCluster.started(world, size, options);
+  const workload = new QueriedTransfersWorkload(cluster, { thinkMsMax: 0 });
+  await world.settle(workload.prepare());
+  await world.settle(workload.check());
+  const endMs = world.nowMs + 250;
+  await world.settle(workload.run(() => world.nowMs >= endMs || workload.findings.length > 0));
+  return workload;
+}
+
+for (const size of [3, 6]) {
+  test(`queries see whole transactions under continuous writes on ${size} nodes`, async () => {
+    const { counts, findings } = await runTransfers(size);
+    deepEqual([findings, counts.failed], [[], 0]);
+    ok(counts.answered > 50 && counts.acknowledged > 50, JSON.stringify(counts));
+  });
+}
+
+test('canary: passes without cuts are caught', async () => {
+  const { findings } = await runTransfers(3, { release: CUT_RELEASE - 1 });
+  match(findings.join(), /torn query/);
+});
+
+test('canary: a cut that ignores the transactions across groups is caught', async (t) => {
+  const { takeRound } = CutFinder.prototype;
+  t.mock.method(CutFinder.prototype, 'takeRound', function (this: CutFinder, round: SampledRound) {
+    takeRound.call(this, { ...round, needsTransactions: false });
+  });
+  const { findings } = await runTransfers(6);
+  match(findings.join(), /torn query/);
 });
 
 test('a node without queries releases removals, and can still resume from its file', async () => {

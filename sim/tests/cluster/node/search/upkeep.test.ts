@@ -75,9 +75,9 @@ test('a query on a current index costs the same messages for any number of docum
     member.respond = respond;
     return kinds;
   };
-  deepEqual(await countReadKeys(), ['feed-list', 'feed-read']);
+  deepEqual(await countReadKeys(), ['feed-list-logs', 'feed-read-at-cut']);
   await fill(1_500);
-  deepEqual(await countReadKeys(), ['feed-list', 'feed-read']);
+  deepEqual(await countReadKeys(), ['feed-list-logs', 'feed-read-at-cut']);
 });
 
 test('a restarted node loads its index, and reads only the later changes', async () => {

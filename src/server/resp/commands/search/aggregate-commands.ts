@@ -106,13 +106,16 @@ async function aggregate(call: ClientCall, query: RunningQuery): Promise<Reply> 
     const request = parseAggregateRequest(definition, call.args.slice(2));
     return { plan: planAggregation(definition, request), timeoutMs: request.search.timeoutMs };
   };
-  const opened = await query.open(indexNameOf(call), prepare, ({ plan }) => listPlanFields(plan));
+  const opened = await query.openSnapshot(indexNameOf(call), prepare, ({ plan }) =>
+    listPlanFields(plan),
+  );
   const { index } = opened;
   const { plan } = opened.prepared;
   const rights = new AggregationRights(call, index.definition);
   const aggregation = index.aggregate(plan, {
     nowMs: call.store.wallMs(),
     mayRead: rights.mayRead,
+    snapshot: opened.snapshot,
     seed: call.server.random.u32(),
   });
   const source = {
@@ -191,9 +194,10 @@ async function listTags(call: ClientCall, query: RunningQuery): Promise<Reply> {
     const field = findTagField(definition, toByteString(call.args[2] as Buffer));
     return { field, timeoutMs: undefined };
   };
-  const { index, prepared } = await query.open(indexNameOf(call), prepare, ({ field }) => [field]);
+  const opened = await query.openSnapshot(indexNameOf(call), prepare, ({ field }) => [field]);
+  const { index, prepared, snapshot } = opened;
   const rights = new AggregationRights(call, index.definition);
-  const options = { nowMs: call.store.wallMs(), mayRead: rights.mayRead, memory: query };
+  const options = { nowMs: call.store.wallMs(), mayRead: rights.mayRead, memory: query, snapshot };
   const { tags, keys } = await query.run(index.listTags(prepared.field, options));
   await query.run(rights.recheck(keys));
   return query.run(tagsReply(tags, call.session));

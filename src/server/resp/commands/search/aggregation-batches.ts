@@ -1,6 +1,6 @@
 // Takes the rows of an aggregation: all at once, or in the batches of a cursor. A cursor has the
 // matches of the moment at which it was opened, and reads their documents as its client asks for
-// them. It holds neither the index nor a snapshot.
+// them. It holds neither the index nor a snapshot, so only its first batch reads them at a cut.
 
 import type { OpenedIndex } from '../../../../cluster/node/search/search-indexes.ts';
 import type { CursorSettings } from '../../../../parts/search/aggregate/aggregate-request.ts';

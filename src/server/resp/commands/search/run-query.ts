@@ -22,10 +22,10 @@ async function findResults(call: ClientCall, query: RunningQuery): Promise<Reply
     findReadableKeys(call, definition);
     return parseSearchRequest(definition, call.args.slice(2));
   };
-  const opened = await query.open(indexNameOf(call), prepare, listRequestFields);
-  const { index, prepared: request } = opened;
+  const opened = await query.openSnapshot(indexNameOf(call), prepare, listRequestFields);
+  const { index, prepared: request, snapshot } = opened;
   const mayRead = findReadableKeys(call, index.definition);
-  const options = { nowMs: call.store.wallMs(), mayRead, memory: query };
+  const options = { nowMs: call.store.wallMs(), mayRead, memory: query, snapshot };
   const page = await query.run(index.search(request, options));
   for (;;) {
     const keys = page.wantedKeys(FETCHED_KEYS_MAX);

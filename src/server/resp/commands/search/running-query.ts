@@ -5,10 +5,12 @@
 import { hasCode, KvorumError } from '../../../../base/errors.ts';
 import type { Timer } from '../../../../base/host/host.ts';
 import type { IndexName } from '../../../../cluster/node/search/index-definitions.ts';
-import type {
-  OpenedIndex,
-  OpenOptions,
-  SearchIndexes,
+import {
+  CUT_EXPIRED,
+  type IndexSnapshot,
+  type OpenedIndex,
+  type OpenOptions,
+  type SearchIndexes,
 } from '../../../../cluster/node/search/search-indexes.ts';
 import { commandLimits } from '../../../../parts/datatypes/command-memory.ts';
 import type { Steps } from '../../../../parts/datatypes/steps.ts';
@@ -32,6 +34,9 @@ const DEFAULT_TIMEOUT_MS = 60_000;
 /** A longer TIMEOUT would overflow a timer. It is 24 days. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
+/** A query runs again if the replicas have forgotten a document of its snapshot. */
+const ATTEMPTS_MAX = 3;
+
 /** Libraries compare this text with that of Redis. */
 const TIMED_OUT = new SearchError('Timeout limit was reached');
 const CLIENT_GONE = new KvorumError('CLOSED', 'the client has disconnected', 'Connect again.');
@@ -48,7 +53,7 @@ interface TimedRequest {
   readonly timeoutMs: number | undefined;
 }
 
-/** Takes the current document of a key, or undefined if the key does not exist. */
+/** Takes the document of a key, or undefined if the key does not exist. */
 type DocumentConsumer = (key: string, source: Source | undefined) => Steps<void>;
 
 type DocumentSource = Pick<OpenedIndex<unknown>, 'index' | 'readDocuments'>;
@@ -64,31 +69,45 @@ export class RunningQuery implements MemoryMeter {
   readonly #timeout = Promise.withResolvers<never>();
   /** The size of the reply, which in a transaction includes the earlier results. */
   #replyBytes: number;
+  #snapshot: IndexSnapshot['snapshot'] | undefined;
   #timer: Timer | undefined;
   #endMs = Number.POSITIVE_INFINITY;
 
-  private constructor(call: QueryCaller, search: SearchIndexes) {
+  private constructor(call: QueryCaller, search: SearchIndexes, arrivalMs: number) {
     this.#call = call;
     this.#search = search;
     const options = { holder: call.resultHolder, checkActive: this.checkActive };
     this.#result = call.server.resultMemory.reserve(call.session, options);
     this.#replyBytes = call.resultHolder?.resultBytes ?? 0;
-    this.#arrivalMs = call.server.clock.monotonicMs();
+    this.#arrivalMs = arrivalMs;
   }
 
   /**
    * Resolves with the reply of `work`. At the timeout, it rejects at once, and `work` fails after
    * its current step or wait. The bytes that `work` has added count until the reply is written.
+   * If `work` rejects with CUT_EXPIRED, it is called again with a new query.
    */
   static async answer<Result>(
     call: QueryCaller,
     search: SearchIndexes,
     work: (query: RunningQuery) => Promise<Result>,
   ): Promise<Result> {
-    const query = new RunningQuery(call, search);
-    const result = query.#result;
+    const arrivalMs = call.server.clock.monotonicMs();
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await new RunningQuery(call, search, arrivalMs).#attempt(work);
+      } catch (error) {
+        if (error !== CUT_EXPIRED || attempt === ATTEMPTS_MAX) throw error;
+      }
+    }
+  }
+
+  async #attempt<Result>(work: (query: RunningQuery) => Promise<Result>): Promise<Result> {
+    const call = this.#call;
+    const result = this.#result;
     try {
-      const reply = await Promise.race([work(query), query.#timeout.promise]);
+      const working = work(this).finally(() => this.#snapshot?.close());
+      const reply = await Promise.race([working, this.#timeout.promise]);
       if (call.resultHolder === undefined) {
         result.finish();
         result.release();
@@ -98,8 +117,8 @@ export class RunningQuery implements MemoryMeter {
       result.release();
       throw error;
     } finally {
-      query.#timer?.cancel();
-      query.#endMs = Number.NEGATIVE_INFINITY;
+      this.#timer?.cancel();
+      this.#endMs = Number.NEGATIVE_INFINITY;
     }
   }
 
@@ -132,6 +151,21 @@ export class RunningQuery implements MemoryMeter {
     this.limitTime(opened.prepared.timeoutMs);
     this.checkActive();
     return opened;
+  }
+
+  /** Like open(), for a query that sees each transaction as a whole or not at all. */
+  async openSnapshot<Request extends TimedRequest>(
+    name: IndexName,
+    prepare: (definition: IndexDefinition) => Request,
+    listFields?: OpenOptions<Request>['listFields'],
+  ): Promise<OpenedIndex<Request> & IndexSnapshot> {
+    for (;;) {
+      const opened = await this.open(name, prepare, listFields);
+      // The next pass may have changed the index meanwhile.
+      const state = opened.openSnapshot(opened.index);
+      this.#snapshot = state?.snapshot;
+      if (state !== undefined) return { ...opened, ...state };
+    }
   }
 
   /** Applies TIMEOUT from the arrival on, or else the default from now on. open() calls it. */

@@ -1,0 +1,73 @@
+// Finds the cut at which one pass of an urgent reader reads its keys. The first listing of the pass
+// samples the logs, so a cut usually costs no further message (cut-choice.ts).
+
+import { KvorumError } from '../../../base/errors.ts';
+import type {
+  GroupCut,
+  GroupPosition,
+  LogSample,
+} from '../../../dynamo/protocol/messages/log-samples.ts';
+import type { Positions } from './cursor.ts';
+import { chooseCut, mergePositions, selectLongestLogs } from './cut-choice.ts';
+
+export const CUT_EXPIRED = new KvorumError(
+  'OVERLOADED',
+  'the documents of the query have changed faster than the replicas keep their earlier versions',
+  'Try again. If the error persists, load fewer documents, write more slowly, or raise --memory.',
+);
+
+/** A state of a keyspace that has each logged transaction as a whole or not at all. */
+export interface Cut {
+  readonly groups: readonly GroupCut[];
+  /** For each member, a state of its disk whose writes all belong to the cut. */
+  readonly floors: Positions;
+}
+
+/** The result of one listing of all members. */
+export interface SampledRound {
+  readonly logs: Iterable<LogSample>;
+  readonly floors: Positions;
+  /** Whether a transaction across groups may have changed a key of the reader. */
+  readonly needsTransactions: boolean;
+}
+
+/** One finder serves the consecutive passes of a reader. */
+export class CutFinder {
+  /** The cut of the current pass. It is undefined if the pass reads the latest states. */
+  cut: Cut | undefined;
+  /** Whether the current pass looks for a cut. */
+  isWanted = false;
+  #previous: readonly GroupPosition[] | undefined;
+  #beforePrevious: readonly GroupPosition[] | undefined;
+
+  /** The positions after which the next samples must have all transactions. */
+  get transactionsAfter(): readonly GroupPosition[] | undefined {
+    return this.#beforePrevious;
+  }
+
+  beginPass({ isWanted }: { readonly isWanted: boolean }): void {
+    this.isWanted = isWanted;
+    this.cut = undefined;
+  }
+
+  /** Lets the rest of the pass read the latest states. */
+  abandon(): void {
+    this.beginPass({ isWanted: false });
+  }
+
+  /** Chooses the cut, unless that takes a further round. Rounds must not overlap. */
+  takeRound({ logs: samples, floors, needsTransactions }: SampledRound): void {
+    const logs = selectLongestLogs(samples);
+    const hasTransactions =
+      this.#beforePrevious !== undefined && logs.every(({ isComplete }) => isComplete);
+    const ends = logs.map(({ keyspace, members, position }) => ({ keyspace, members, position }));
+    if (!needsTransactions) {
+      this.cut = { groups: ends.map((end) => ({ ...end, included: [] })), floors };
+    } else if (hasTransactions) {
+      this.cut = { groups: chooseCut(logs, this.#previous as GroupPosition[]), floors };
+    } else this.cut = undefined;
+    this.#beforePrevious = this.#previous;
+    // A round may lack the only member that still has the log of a former group.
+    this.#previous = mergePositions(this.#previous ?? [], ends);
+  }
+}
