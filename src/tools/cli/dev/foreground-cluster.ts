@@ -169,8 +169,8 @@ export class ForegroundCluster {
   }
 
   #printLine(name: string, line: string): void {
-    const isNoise =
-      this.cluster.isStopping || !(this.#isReady ? isWarning(line) : isStartWarning(line));
+    const isRelevant = this.#isReady ? isWarning(line) : isStartWarning(line);
+    const isNoise = this.cluster.isStopping || !isRelevant || isReportOfKill(line);
     if (isNoise && !this.#options.isVerbose) return;
     printNote(`${styled('dim', `${name} |`, process.stderr)} ${line}`);
   }
@@ -218,6 +218,11 @@ function warnOfIgnoredConfig({ flags }: DevOptions): void {
   const warning = styled(['yellow', 'bold'], 'warning', process.stderr);
   printNote(`${warning} the nodes of kvorum dev ignore KVORUM_CONFIG`);
   printNote('  fix:  name their file with --config.');
+}
+
+/** Killing nodes is routine here, and an unexpected exit has been printed when it happened. */
+function isReportOfKill(line: string): boolean {
+  return line.includes('"event":"previous run aborted"') && line.includes('no-exit-');
 }
 
 /** Errors are left out, because they are printed when the node exits. */
