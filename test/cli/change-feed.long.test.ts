@@ -136,7 +136,9 @@ test('the consumers of the change feed', { ...requires('redis8'), timeout: 600_0
   });
 
   await t.test('the user of the guide gets only the keys that it may read', async () => {
-    await run('ACL SETUSER indexer on >secret ~e:1* +@read +@connection +info +cluster|slots');
+    await run(
+      'ACL SETUSER indexer on >secret ~e:1* +@read +@connection -@dangerous +info +cluster|slots',
+    );
     const url = `redis://indexer:secret@${first.address}`;
     const { stdout, stderr } = await runKvorum([
       'export',

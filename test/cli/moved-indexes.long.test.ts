@@ -29,6 +29,8 @@ test('an import of an export brings back the indexes, and replaces none silently
   await send('ACL SETUSER reader on >secret ~bike:1 +@all -@admin');
   const confined = await runKvorum(['export', '--url', `redis://reader:secret@${address}`]);
   match(confined.stderr, /1 of the search indexes of keyspace default are left out/);
+  const part = ['export', '--keyspace', 'default', '--url', `redis://reader:secret@${address}`];
+  match((await runKvorum(part)).stderr, /may lack keys, because its user may not read everything/);
 
   await send('FLUSHALL');
   match((await run('import', file, '--check')).stdout, /the index bikes is missing/);

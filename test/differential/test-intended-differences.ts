@@ -103,6 +103,22 @@ export const DIFFERENCES: readonly Difference[] = [
     ],
   },
   {
+    topic: 'key names',
+    cases: [
+      {
+        example: [
+          'SET hidden:1 x',
+          'ACL SETUSER lister on nopass ~own:* +keys',
+          '2> AUTH lister any',
+          '2> KEYS hidden:*',
+          'ACL DELUSER lister',
+        ],
+        command: /^KEYS hidden:/,
+        ours: /^\*\[\]$/,
+      },
+    ],
+  },
+  {
     topic: 'cluster commands',
     cases: [
       { example: ['READONLY'], command: /^(READONLY|READWRITE|ASKING)$/, ours: /^"\+OK"$/ },

@@ -34,7 +34,7 @@ const HOST_SEAM = [
 ];
 const DATA_TYPES = ['src/base/data-types.ts'];
 const PACKAGE_ROOT = 'src/tools/package-root.ts';
-const USERS = ['src/parts/access/user.ts'];
+const USERS = ['src/parts/access/user.ts', 'src/parts/access/user-shares.ts'];
 const PURE = ['src/dynamo/causality/', 'src/dynamo/ring/', 'src/dynamo/membership/'];
 /** The only files of storage that other folders import. */
 const STORAGE_API = ['src/parts/storage/engine.ts', 'src/parts/storage/open-engine.ts'];

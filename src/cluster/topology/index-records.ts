@@ -8,6 +8,8 @@ export interface IndexRecord {
   readonly words: readonly string[];
   /** The other names of the index, sorted. Absent if it has none. No name is used twice. */
   readonly aliases?: readonly string[];
+  /** Who has changed the definition last, if the cluster had several users. It grants no right. */
+  readonly user?: string;
 }
 
 export function nameOfIndex({ words }: IndexRecord): string {

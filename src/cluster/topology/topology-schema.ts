@@ -129,6 +129,7 @@ const INDEX = object({
   database: COUNT,
   words: list(ANY_TEXT, { min: 1 }),
   aliases: optional(list(ANY_TEXT)),
+  user: optional(TEXT),
 });
 const COPYSETS = object<EncodedCopysets>({ order: COUNTS, lists: list(COUNTS), slots: COUNTS });
 const HOMES = dictionary(integerIn(0, SLOT_COUNT - 1), /^\d+$/);

@@ -93,6 +93,8 @@ export class AccessControl {
   readonly anonymous: Account;
   readonly denials: AccessLog;
   readonly passwords: Passwords;
+  /** Whether more than one user may log in, so that they share the limits (user-shares.ts). */
+  hasSeveralUsers = false;
   /** Called when users may have changed. */
   onChange: () => void = () => undefined;
   /** Resolves when no node runs a command that the users forbid. A change waits for that. */
@@ -132,6 +134,7 @@ export class AccessControl {
       this.#closeAccount(name);
     }
     for (const [name, user] of users) this.#updateAccount(name, user);
+    this.hasSeveralUsers = [...users.values()].filter(({ isOn }) => isOn).length > 1;
     this.onChange();
   }
 

@@ -1,7 +1,8 @@
 // The state of the server that its commands can access: limits, counters, connections and identity.
 
 import type { SharedBudget } from '../../base/shared-budget.ts';
-import type { AccessControl } from '../auth/access-control.ts';
+import type { UserShares } from '../../parts/access/user-shares.ts';
+import type { AccessControl, Account } from '../auth/access-control.ts';
 import type { Environment } from '../commands/call.ts';
 import type { PermissionCodec } from '../commands/permissions.ts';
 import type { Reply } from '../commands/replies/reply.ts';
@@ -65,6 +66,7 @@ export interface RespServerInfo extends Environment {
   readonly databases: DatabaseGate;
   /** The budget for the queued commands and watched keys of all connections. */
   readonly transactionMemory: SharedBudget;
+  readonly transactionShares: UserShares;
   /** The budget for the unfinished and large commands of all connections. */
   readonly commandMemory: SharedBudget;
   readonly resultMemory: ResultMemory;
@@ -79,6 +81,8 @@ export interface RespServerInfo extends Environment {
   sessions(): Iterable<Session>;
   findSession(id: number): Session | undefined;
   connectionCount(): number;
+  /** Whether the user's share of the connections allows another login. Counts a refusal. */
+  admitLogin(account: Account): boolean;
   /** Closes the connection of a session. */
   disconnect(session: Session): void;
   /** Sends an unsolicited reply to a client. */

@@ -4,7 +4,7 @@ import type { ServerLink } from '../../cluster/node/server-link.ts';
 import type { Store } from '../../cluster/node/store.ts';
 import { BOOLEAN, EMPTY, LATIN1, repeated } from '../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../dynamo/protocol/calls/peer-call.ts';
-import { BYTES } from '../../dynamo/protocol/field-codec.ts';
+import { BYTES, record } from '../../dynamo/protocol/field-codec.ts';
 import { scriptOf } from '../commands/scripts/script-cache.ts';
 import type { Scripts } from '../commands/scripts/scripts.ts';
 
@@ -17,6 +17,17 @@ export const FORGET_SCRIPTS = new PeerCall('forget-scripts', { request: EMPTY, r
 /** Returns whether a script was running. */
 export const KILL_SCRIPTS = new PeerCall('kill-scripts', { request: EMPTY, response: BOOLEAN });
 export const LOAD_SCRIPT = new PeerCall('load-script', { request: BYTES, response: EMPTY });
+/** Like LOAD_SCRIPT, and counts the script towards the share of its user. */
+export const LOAD_USER_SCRIPT = new PeerCall('load-user-script', {
+  request: record<LoadedScript>({ text: BYTES, user: LATIN1 }),
+  response: EMPTY,
+});
+const USER_SCRIPT_RELEASE = 8;
+
+interface LoadedScript {
+  readonly text: Buffer;
+  readonly user: string;
+}
 
 /** A response must fit into a frame. It has one script of any size, or several up to this size. */
 const RESPONSE_BYTES = 4 * 1024 * 1024;
@@ -27,6 +38,7 @@ export function handleScriptCalls(servers: ServerLink, scripts: Scripts): void {
   servers.handle(FORGET_SCRIPTS, () => scripts.forgetAll());
   servers.handle(KILL_SCRIPTS, () => scripts.slow.kill());
   servers.handle(LOAD_SCRIPT, (text) => keepLoaded(scripts, text));
+  servers.handle(LOAD_USER_SCRIPT, ({ text, user }) => keepLoaded(scripts, text, user));
 }
 
 function findScripts(scripts: Scripts, shas: readonly string[]): Buffer[] {
@@ -59,14 +71,19 @@ export async function learnScripts(
   if (left.length < unknown.length) await learnScripts(scripts, store, left);
 }
 
-function keepLoaded(scripts: Scripts, text: Buffer): void {
+/** A script for which there is no room is cached like a script of EVAL, until it is evicted. */
+function keepLoaded({ known }: Scripts, text: Buffer, user = ''): void {
   const script = scriptOf(Buffer.from(text), true);
-  if (typeof script !== 'string') scripts.known.add(script);
+  if (typeof script === 'string' || known.add({ ...script, user })) return;
+  known.add({ ...script, isLoaded: false });
 }
 
 /** Sends a loaded script to the other live nodes, so that it outlives this node. */
-export async function loadEverywhere(store: Store, text: Buffer): Promise<void> {
-  await store.servers.broadcast(LOAD_SCRIPT.encode(text));
+export async function loadEverywhere({ servers }: Store, script: LoadedScript): Promise<void> {
+  const hasUsers = servers.hasRelease(USER_SCRIPT_RELEASE);
+  await servers.broadcast(
+    hasUsers ? LOAD_USER_SCRIPT.encode(script) : LOAD_SCRIPT.encode(script.text),
+  );
 }
 
 export async function forgetEverywhere(scripts: Scripts, store: Store): Promise<void> {

@@ -1,8 +1,8 @@
 // The commands between MULTI and EXEC, and the keys that a connection watches.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { SharedBudget } from '../../base/shared-budget.ts';
 import type { VersionVector } from '../../dynamo/causality/version-vector.ts';
+import type { UserBudget } from '../../parts/access/user-shares.ts';
 import { keysOf, mayWrite } from '../commands/command-keys.ts';
 import { CommandList } from '../commands/command-list.ts';
 import { QUEUED_WORDS_MAX } from '../commands/command-size.ts';
@@ -43,7 +43,7 @@ export interface WatchedKey {
    */
   readonly context: VersionVector;
   /** The budget from which this key's watchedBytes() were reserved. */
-  readonly memory: SharedBudget;
+  readonly memory: UserBudget;
   /** Whether SWAPDB has replaced the key's database since, or its keyspace has been dropped. */
   readonly isSwapped?: boolean;
 }
@@ -94,15 +94,15 @@ export class OpenTransaction {
    * only the error of EXEC.
    */
   unsupportedError = '';
-  readonly #memory: SharedBudget;
+  readonly #memory: UserBudget;
   #bytes = 0;
   #words = 0;
   #dependencies: Map<string, Dependency> | undefined;
   #loadedScripts: Map<string, number> | undefined;
   #neededLoads: Set<number> | undefined;
 
-  /** `memory` is the budget for the queued commands of all connections. */
-  constructor(memory: SharedBudget) {
+  /** `memory` is the user's part of the budget for the queued commands of all connections. */
+  constructor(memory: UserBudget) {
     this.#memory = memory;
   }
 

@@ -8,6 +8,7 @@ export const SessionResponse = Type.Object({
   node: text('The name of the responding node.'),
   clusterName: text(),
   isAdmin: boolean('Whether the user may run all commands of @admin.'),
+  isReadOnly: optional(boolean('Whether the user can change no data and affect no other client.')),
   devControlUrl: optional(text('For administrators of `kvorum dev`: where faults are injected.')),
   isOpen: boolean('Whether requests without a password are accepted.'),
   commands: Type.Array(text(), { description: 'Allowed commands, such as `client|list`.' }),

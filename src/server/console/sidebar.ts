@@ -6,6 +6,7 @@ import { isLoggedIn, logOut } from './api/node-api.ts';
 import { VERDICTS, verdictOf } from './cluster/advice.ts';
 import { mayOpen, PAGES } from './pages.ts';
 import type { Cluster, CurrentUser } from './shell/contexts.ts';
+import { describeRole } from './shell/roles.ts';
 import { icon, logo } from './ui/icons.ts';
 import { a, b, button, type Child, div, p, small, span, tag } from './ui/tags.ts';
 import { confirmDiscard } from './ui/unsaved-changes.ts';
@@ -78,11 +79,4 @@ export function Sidebar({ user, cluster, path, onLogIn }: SidebarProps): Child {
       ),
     ),
   );
-}
-
-function describeRole({ isAdmin, may }: CurrentUser): string {
-  if (isAdmin) return 'Admin';
-  return ['set', 'del', 'hset', 'sadd', 'zadd', 'rpush', 'lpush', 'xadd', 'incr'].some(may)
-    ? 'User'
-    : 'Read-only';
 }

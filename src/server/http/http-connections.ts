@@ -8,6 +8,8 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { type ConnectionBudget, NEWCOMERS_MIN } from '../../base/host/network/connection-budget.ts';
+import { exceedsShare } from '../../parts/access/user-shares.ts';
+import { findLogin } from './socket-logins.ts';
 
 export interface HttpConnectionLimits {
   readonly connectionsMax: number;
@@ -59,6 +61,17 @@ export class HttpConnections {
    */
   get isOverLimit(): boolean {
     return this.#active.size > this.activeMax;
+  }
+
+  /** Whether an active connection exceeds the share of the user who has logged in on it. */
+  isOverShare(socket: Socket): boolean {
+    const account = findLogin(socket);
+    const free = this.activeMax - this.#active.size;
+    // The connections are counted only near the limit.
+    if (account === undefined || !exceedsShare({ held: this.#active.size, free })) return false;
+    const others = [...this.#active.keys()].filter((each) => each !== socket);
+    const held = others.filter((each) => findLogin(each) === account).length;
+    return exceedsShare({ held, free });
   }
 
   /** Stops limiting a connection that has switched to another protocol. */

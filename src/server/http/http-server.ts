@@ -11,6 +11,8 @@ import {
 } from '../../base/host/network/connection-budget.ts';
 import { listenError } from '../../base/host/network/listen-error.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
+import { describeExceededShare } from '../../parts/access/user-shares.ts';
+import type { AccessControl } from '../../redis/auth/access-control.ts';
 import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
 import { newHttpApp } from './http-app.ts';
 import {
@@ -73,6 +75,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const app = await newHttpApp({ ...options, metricsPage, onUnreadable: rejectMalformedRequest });
   const { budget = new ConnectionBudget(), log } = options;
   const connections = limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS, budget);
+  limitShares(app, connections, { access: options.view.resp.info.access, budget });
   // A socket may not switch back and forth, because each switch takes the place of a connection.
   const fromRedis = new WeakSet<Socket>();
   // Web pages cannot send CONNECT, so they cannot reach the Redis protocol in this way.
@@ -142,10 +145,30 @@ export function limitConnections(
     budget.refusals += 1;
     const { activeMax } = connections;
     const message = `${activeMax} HTTP connections have a request in progress on this node`;
-    const fix = 'The request was not executed. Retry it, or send it to another node.';
-    done(new Problem({ status: 503, code: 'OVERLOADED', message, fix }));
+    done(overloaded(message));
   });
   return connections;
+}
+
+/** Rejects the requests of a user who has taken its share of the active connections. */
+function limitShares(
+  app: FastifyInstance,
+  connections: HttpConnections,
+  { access, budget }: { readonly access: AccessControl; readonly budget: ConnectionBudget },
+): void {
+  // This hook follows the login, and precedes the body.
+  app.addHook('preParsing', (request, reply, _payload, done) => {
+    if (!access.hasSeveralUsers || !connections.isOverShare(request.socket)) return done();
+    if (PROBES.includes(request.routeOptions.url ?? '')) return done();
+    reply.header('connection', 'close');
+    budget.refusals += 1;
+    done(overloaded(describeExceededShare("this node's active HTTP connections")));
+  });
+}
+
+function overloaded(message: string): Problem {
+  const fix = 'The request was not executed. Retry it, or send it to another node.';
+  return new Problem({ status: 503, code: 'OVERLOADED', message, fix });
 }
 
 function rejectMalformedRequest(code: string | undefined, socket: Socket): void {

@@ -140,7 +140,7 @@ export async function authenticate(
   access: AccessControl,
 ): Promise<Account> {
   const account = await findAccount(request, access);
-  if (account.user !== undefined) recordLogin(request.socket);
+  if (account.user !== undefined) recordLogin(request.socket, account);
   return account;
 }
 

@@ -2,14 +2,20 @@
 // because each request has its own credentials. It only decides which resources a connection gets.
 
 import type { Socket } from 'node:net';
+import type { Account } from '../../redis/auth/access-control.ts';
 
-const loggedIn = new WeakSet<Socket>();
+const loggedIn = new WeakMap<Socket, Account>();
 const listeners = new WeakMap<Socket, () => void>();
 
-export function recordLogin(socket: Socket): void {
-  if (loggedIn.has(socket)) return;
-  loggedIn.add(socket);
-  listeners.get(socket)?.();
+export function recordLogin(socket: Socket, account: Account): void {
+  const isFirst = !loggedIn.has(socket);
+  loggedIn.set(socket, account);
+  if (isFirst) listeners.get(socket)?.();
+}
+
+/** Returns the account of the last request that was authenticated. */
+export function findLogin(socket: Socket): Account | undefined {
+  return loggedIn.get(socket);
 }
 
 /** Calls the listener at the first login, or at once if that is past. A socket has one listener. */

@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../base/host/host.ts';
 import { ReadAhead } from '../read-ahead/read-ahead.ts';
 import type { SpoolSpace } from '../read-ahead/spool-space.ts';
+import { findLogin } from './socket-logins.ts';
 
 export interface SocketReadAheadOptions {
   readonly spools: SpoolSpace;
@@ -28,6 +29,7 @@ export function enableReadAhead(socket: Socket, options: SocketReadAheadOptions)
     isWaitingForClient: () => socket.writableLength > 0,
     onChange: resume,
     onFailure: options.onFailure,
+    findUser: () => findLogin(socket)?.name,
   });
   const { spool } = readAhead;
 

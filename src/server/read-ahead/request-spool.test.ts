@@ -94,6 +94,22 @@ test('a spool without disk space fills the shared memory, and loses nothing', as
   await waitUntilFree(space);
 });
 
+test('the spools of one user leave room for those of another user', async (t) => {
+  const { space } = await openSpool(t, { spoolsBytesMax: 4 * MIB });
+  space.shares.hasSeveralUsers = () => true;
+  const open = (user: string) => {
+    return new RequestSpool(space, { onChange() {}, onFailure() {}, findUser: () => user });
+  };
+  const careless = open('careless');
+  const pushed = await fill(careless);
+  match(careless.reachedLimit ?? '', /this user has taken its share/);
+  space.reserve(MIB / 4, 'other');
+  space.release(MIB / 4, 'other');
+  ok((await drain(careless)).equals(pushed));
+  await waitUntilFree(space);
+  space.reserve(4 * MIB, 'careless');
+});
+
 test('spools open only as many files as the connection budget allows', async (t) => {
   const { disk, space: unlimited } = await openSpool(t);
   const budget = new ConnectionBudget();

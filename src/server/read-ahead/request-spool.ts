@@ -21,6 +21,8 @@ export interface SpoolListener {
   onChange(): void;
   /** Called when spooled bytes cannot be read back. The spool has closed itself. */
   onFailure(reason: string): void;
+  /** Returns the name of the user who sends the requests. */
+  findUser?(): string | undefined;
 }
 
 export class RequestSpool {
@@ -28,6 +30,8 @@ export class RequestSpool {
   readonly #listener: SpoolListener;
   #head: Buffer | undefined;
   #file: DiskFile | undefined;
+  /** The user towards whose share the file counts. */
+  #user: string | undefined;
   /** The end of the last complete append. A failed append may have left bytes after it. */
   #writtenBytes = 0;
   #readBytes = 0;
@@ -128,16 +132,17 @@ export class RequestSpool {
   async #writeTail(): Promise<void> {
     let reservedBytes = 0;
     try {
+      if (this.#file === undefined) this.#user = this.#listener.findUser?.();
       this.#file ??= await this.#space.createFile();
       const count = this.#tail.length;
       const bytes = Buffer.concat(this.#tail);
-      this.#space.reserve(bytes.length);
+      this.#space.reserve(bytes.length, this.#user);
       reservedBytes = bytes.length;
       await this.#file.append(bytes);
       this.#writtenBytes += bytes.length;
       this.#takeFromTail(count);
     } catch (error) {
-      this.#space.release(reservedBytes);
+      this.#space.release(reservedBytes, this.#user);
       this.#obstacle = messageOf(error);
     }
   }
@@ -151,7 +156,7 @@ export class RequestSpool {
   }
 
   #closeFile(file: DiskFile): Promise<void> {
-    this.#space.release(this.#writtenBytes);
+    this.#space.release(this.#writtenBytes, this.#user);
     this.#file = undefined;
     this.#writtenBytes = 0;
     this.#readBytes = 0;

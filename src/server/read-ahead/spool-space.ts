@@ -7,6 +7,7 @@ import type { Disk, DiskFile } from '../../base/host/host.ts';
 import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
 import { SerialQueue } from '../../base/serial-queue.ts';
 import { SharedBudget } from '../../base/shared-budget.ts';
+import { describeExceededShare, UserShares } from '../../parts/access/user-shares.ts';
 
 export interface SpoolLimits {
   /** The bytes that may be read ahead for one connection. */
@@ -24,6 +25,8 @@ const FILE_NAME = 'request-spool';
 export class SpoolSpace {
   readonly limits: SpoolLimits;
   readonly memory = new SharedBudget(SPOOL_MEMORY_BYTES);
+  /** The bytes in the files of each user. */
+  readonly shares = new UserShares();
   /** The data directory; undefined until the node has locked it. */
   disk: Disk | undefined;
   /** All files have the same name, so they are created one at a time. */
@@ -77,14 +80,19 @@ export class SpoolSpace {
   }
 
   /** Reserves space in the files. Throws if too little is left. */
-  reserve(bytes: number): void {
+  reserve(bytes: number, user = ''): void {
     if (this.#fileBytes + bytes > this.#fileBytesMax) {
       throw new Error(`all connections together may use ${this.#fileBytesMax} bytes of its disk`);
     }
+    if (!this.shares.allows(user, this.#fileBytesMax - this.#fileBytes - bytes)) {
+      throw new Error(describeExceededShare('the space for temporary files'));
+    }
     this.#fileBytes += bytes;
+    this.shares.add(user, bytes);
   }
 
-  release(bytes: number): void {
+  release(bytes: number, user = ''): void {
+    this.shares.add(user, -bytes);
     this.#fileBytes -= bytes;
   }
 }

@@ -13,7 +13,8 @@ import { SharedBudget } from '../../base/shared-budget.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Store } from '../../cluster/node/store.ts';
 import { namesEventsOf } from '../../parts/access/keyspace-rules.ts';
-import type { AccessControl } from '../../redis/auth/access-control.ts';
+import { exceedsShare, UserShares } from '../../parts/access/user-shares.ts';
+import type { AccessControl, Account } from '../../redis/auth/access-control.ts';
 import { LastDocument } from '../../redis/commands/json/last-document.ts';
 import { PermissionCodec } from '../../redis/commands/permissions.ts';
 import type { Reply } from '../../redis/commands/replies/reply.ts';
@@ -175,6 +176,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly lastDocument: LastDocument;
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
+  readonly transactionShares = new UserShares();
   readonly commandMemory: SharedBudget;
   readonly resultMemory: ResultMemory;
   readonly indexLag: RecentRefusal;
@@ -234,6 +236,9 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.admissionQueue = new AdmissionQueue(options.store, options.clock);
     this.#budget = options.budget ?? new ConnectionBudget();
     this.spools = new SpoolSpace(this.limits, this.#budget);
+    for (const shares of [this.transactionShares, this.scripts.known.shares, this.spools.shares]) {
+      shares.hasSeveralUsers = () => this.access.hasSeveralUsers;
+    }
     const { servers } = options.store;
     this.subscriptionLeases = new SubscriptionLeases(this.channels, servers, options);
     this.remoteSubscribers = new RemoteSubscribers(servers, options);
@@ -363,6 +368,18 @@ class ListeningServer implements RespServer, RespServerInfo {
 
   connectionCount(): number {
     return this.#connections.size;
+  }
+
+  admitLogin(account: Account): boolean {
+    const { size } = this.#connections;
+    const free = this.connectionsMax - size;
+    // The connections are counted only near the limit.
+    if (!this.access.hasSeveralUsers || !exceedsShare({ held: size, free })) return true;
+    const held = [...this.sessions()].filter((session) => session.account === account).length;
+    if (!exceedsShare({ held, free })) return true;
+    this.counters.connectionsRefused++;
+    this.#budget.refusals++;
+    return false;
   }
 
   disconnect(session: Session): void {

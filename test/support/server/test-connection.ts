@@ -8,6 +8,7 @@ import { splitInlineWords } from '../../../src/base/inline-words.ts';
 import { SharedBudget } from '../../../src/base/shared-budget.ts';
 import { ServerLink } from '../../../src/cluster/node/server-link.ts';
 import type { Store } from '../../../src/cluster/node/store.ts';
+import { UserShares } from '../../../src/parts/access/user-shares.ts';
 import { LastDocument } from '../../../src/redis/commands/json/last-document.ts';
 import { PermissionCodec } from '../../../src/redis/commands/permissions.ts';
 import { replyOfThrown } from '../../../src/redis/commands/replies/error-replies.ts';
@@ -103,6 +104,7 @@ export function testServer(
     permissions: new PermissionCodec(CATALOG),
     oversizedMessages: new OversizedMessages(store.servers),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
+    transactionShares: new UserShares(),
     commandMemory: new SharedBudget(Number.POSITIVE_INFINITY),
     resultMemory,
     indexLag: new RecentRefusal(host.clock),
@@ -113,6 +115,7 @@ export function testServer(
     sessions: () => sessions,
     findSession: (id) => sessions.find((session) => session.id === id),
     connectionCount: () => sessions.length,
+    admitLogin: () => true,
     disconnect: () => undefined,
     sendPush: () => undefined,
   };

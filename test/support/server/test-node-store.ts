@@ -52,9 +52,9 @@ export class NodeStore extends StartingStore {
   #listingCount = 0;
   #listingStarted = Promise.withResolvers<void>();
 
-  /** `settings` apply to both keyspaces. */
-  constructor(settings: Partial<Keyspace> = {}) {
-    const keyspaces = KEYSPACES.map((keyspace) => ({ ...keyspace, ...settings }));
+  /** `settings` apply to all keyspaces. */
+  constructor(settings: Partial<Keyspace> = {}, configured: readonly Keyspace[] = KEYSPACES) {
+    const keyspaces = configured.map((keyspace) => ({ ...keyspace, ...settings }));
     const world = new SimWorld(1, { linesKept: 0 });
     const saboteur = (host: Host) => {
       return { ...host, clock: withWallTime(host.clock, () => this.nowMs) };

@@ -107,6 +107,17 @@ test('subscribers, monitors and tracking clients are disconnected', async () => 
   }
 });
 
+test('a broadcast invalidates only the keys that the user may still access', async () => {
+  const client = await logIn('HELLO 3', 'CLIENT TRACKING ON BCAST');
+  for (const command of ['ACL SETUSER ann resetkeys ~own', 'SET foreign 1', 'SET own 1']) {
+    await s.run('n3', command);
+    await world.runFor(500);
+  }
+  const keys = client.pushes.flatMap(([, each]) => each);
+  deepEqual([keys.includes('foreign'), keys.includes('own')], [false, true]);
+  client.close();
+});
+
 test('the connection of a deleted user gets no redirected invalidations', async () => {
   const target = await logIn('HELLO 3');
   const id = await s.send(target, 'CLIENT', 'ID');

@@ -7,6 +7,7 @@ import { assert } from '../../../base/assert.ts';
 import { badOption, KvorumError, messageOf } from '../../../base/errors.ts';
 import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
+import { describeExceededShare, exceedsShare } from '../../../parts/access/user-shares.ts';
 import { type ConsumerRecord, isBackup, isReader } from '../../topology/consumer-records.ts';
 import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
@@ -24,6 +25,8 @@ export const START_GRACE_MS = 5 * 60_000;
 export interface Registration extends Pick<ConsumerRecord, 'name' | 'user' | 'database' | 'kind'> {
   /** By default, that of the existing consumer, or a day. */
   readonly retentionMs?: number | undefined;
+  /** Whether the user gets only its share of the consumers. */
+  readonly hasSeveralUsers?: boolean;
 }
 
 export interface AcknowledgedCursor {
@@ -222,10 +225,7 @@ function withConsumer(
   const { consumers = [] } = topology;
   const known = consumers.find(({ name }) => name === registration.name);
   if (known !== undefined) checkSameUse(known, registration);
-  else if (isReader(registration) && countReaders(consumers) >= READERS_MAX) {
-    const fix = 'Remove a consumer that is not needed; "kvorum status" lists them.';
-    throw badOption(`a cluster can have at most ${READERS_MAX} consumers`, fix);
-  }
+  else if (isReader(registration)) checkRoom(consumers, registration);
   const { name, user, database, kind } = registration;
   const retentionMs = Math.ceil(
     registration.retentionMs ?? known?.retentionMs ?? DEFAULT_RETENTION_MS,
@@ -250,6 +250,16 @@ function withConsumer(
  */
 export function countReaders(consumers: readonly ConsumerRecord[]): number {
   return consumers.filter(isReader).length;
+}
+
+function checkRoom(consumers: readonly ConsumerRecord[], registration: Registration): void {
+  const fix = 'Remove a consumer that is not needed; "kvorum status" lists them.';
+  const free = READERS_MAX - countReaders(consumers) - 1;
+  if (free < 0) throw badOption(`a cluster can have at most ${READERS_MAX} consumers`, fix);
+  const held = countReaders(consumers.filter(({ user }) => user === registration.user));
+  if (registration.hasSeveralUsers && exceedsShare({ held, free })) {
+    throw badOption(describeExceededShare(`the ${READERS_MAX} consumers`), fix);
+  }
 }
 
 function checkSameUse(known: ConsumerRecord, { name, user, database }: Registration): void {

@@ -4,6 +4,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
+import { describeExceededShare, exceedsShare } from '../../../parts/access/user-shares.ts';
 import { type IndexRecord, isKnownAs, nameOfIndex } from '../../topology/index-records.ts';
 import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
@@ -17,6 +18,13 @@ const TOO_MANY = new KvorumError(
   `the definitions of all indexes would exceed ${DEFINITIONS_BYTES_MAX} bytes`,
   'Drop an index that is not needed.',
 );
+const OVER_SHARE = new KvorumError(
+  'VALUE_TOO_LARGE',
+  describeExceededShare('the room for index definitions'),
+  'Drop an index that is not needed.',
+);
+/** The first release whose index records name a user. */
+const INDEX_USER_RELEASE = 8;
 const UNKNOWN = new KvorumError(
   'NO_ANSWER',
   'too few voters responded to tell which indexes exist',
@@ -101,21 +109,23 @@ export class IndexDefinitions {
   async update(
     { database, name }: IndexName,
     change: (words: IndexRecord['words'] | undefined) => IndexRecord['words'] | undefined,
+    user?: string,
   ): Promise<void> {
-    await this.updateAllIn(database, (records) => {
+    const changeAll: Change = (records) => {
       const known = records.find((each) => isKnownAs(each, name));
       const words = change(known?.words);
       const others = records.filter((each) => each !== known);
       if (words === known?.words) return records;
       return words === undefined ? others : [...others, { ...known, database, words }];
-    });
+    };
+    await this.updateAllIn(database, changeAll, user);
   }
 
   /**
    * Changes the indexes of a database in one step. Rejects with NO_SUCH_KEYSPACE, VALUE_TOO_LARGE,
-   * and the errors of `change`.
+   * and the errors of `change`. The new and changed definitions count towards the share of `user`.
    */
-  async updateAllIn(database: number, change: Change): Promise<void> {
+  async updateAllIn(database: number, change: Change, user?: string): Promise<void> {
     const { map } = this.#dependencies;
     await this.list();
     await this.#change((all) => {
@@ -127,7 +137,12 @@ export class IndexDefinitions {
       if (added.length === 0) return next;
       findKeyspace(map.topology.served, String(database));
       if (countDefinitionBytes(next) > DEFINITIONS_BYTES_MAX) throw TOO_MANY;
-      return next;
+      if (user === undefined || !map.hasRelease(INDEX_USER_RELEASE)) return next;
+      const held = countDefinitionBytes(all.filter((each) => each.user === user));
+      const free = DEFINITIONS_BYTES_MAX - countDefinitionBytes(next);
+      const isGrowing = countDefinitionBytes(after) > countDefinitionBytes(before);
+      if (isGrowing && exceedsShare({ held, free })) throw OVER_SHARE;
+      return next.map((each) => (added.includes(each) ? { ...each, user } : each));
     });
   }
 

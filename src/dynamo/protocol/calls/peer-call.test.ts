@@ -41,6 +41,7 @@ import {
   FORGET_SCRIPTS,
   KILL_SCRIPTS,
   LOAD_SCRIPT,
+  LOAD_USER_SCRIPT,
 } from '../../../redis/services/script-requests.ts';
 import { EXCHANGE_REPORTS } from '../../../redis/services/sentinel/sentinel-report.ts';
 import { EXCHANGE_SETTINGS } from '../../../redis/services/settings/shared-settings.ts';
@@ -127,6 +128,11 @@ const SAMPLES = {
   'forget-scripts': sample(FORGET_SCRIPTS, [null, '11'], [null, '']),
   'kill-scripts': sample(KILL_SCRIPTS, [null, '12'], [false, '00']),
   'load-script': sample(LOAD_SCRIPT, [a, '14 0161'], [null, '']),
+  'load-user-script': sample(
+    LOAD_USER_SCRIPT,
+    [{ text: a, user: 'b' }, '96 0161 0162'],
+    [null, ''],
+  ),
   'fetch-message-part': sample(FETCH_PART, [{ id: 300, offset: 301 }, '15 ac02 ad02'], [a, '61']),
   'acquire-lease': sample(
     ACQUIRE,

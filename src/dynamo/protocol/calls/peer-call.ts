@@ -57,6 +57,7 @@ export const CALL_KINDS = {
   'fetch-announcement': 114,
   'measure-read-lag': 115,
   'use-cursor': 120,
+  'load-user-script': 150,
   'build-index': 127,
 } as const;
 

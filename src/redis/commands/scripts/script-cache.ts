@@ -4,6 +4,7 @@
 import { hash } from 'node:crypto';
 import { printable } from '../../../base/byte-text.ts';
 import { splitInlineWords } from '../../../base/inline-words.ts';
+import { UserShares } from '../../../parts/access/user-shares.ts';
 import { error, type Reply } from '../replies/reply.ts';
 
 export interface Script {
@@ -17,6 +18,8 @@ export interface Script {
   readonly functionName?: string;
   /** Whether the script was added with SCRIPT LOAD, in which case it is never evicted. */
   isLoaded: boolean;
+  /** The user who has loaded the script. Scripts that were fetched from other nodes have none. */
+  user?: string;
   /**
    * Whether the script's last run was too long for the main thread, so that its next run starts on
    * a worker.
@@ -62,6 +65,8 @@ const FLAGS = [
 export class ScriptCache {
   /** Number of EVAL scripts that were evicted from the cache. */
   evictedCount = 0;
+  /** The bytes of each user's loaded scripts. The scripts without a user have one share. */
+  readonly shares = new UserShares();
   readonly #loaded = new Map<string, Script>();
   readonly #evaluated = new Map<string, { readonly script: Script; lastUse: number }>();
   /** For each length of text, the cached script that was added last. */
@@ -95,11 +100,13 @@ export class ScriptCache {
 
   /** Adds a script to the cache. Returns false if there is no room for it. */
   add(script: Script): boolean {
-    const { sha, text } = script;
+    const { sha, text, user = '' } = script;
     if (this.#loaded.has(sha)) return true;
     if (script.isLoaded) {
       const bytes = text.length + ENTRY_OVERHEAD_BYTES;
-      if (this.#loadedBytes + bytes > LOADED_BYTES_MAX) return false;
+      const free = LOADED_BYTES_MAX - this.#loadedBytes - bytes;
+      if (free < 0 || !this.shares.allows(user, free)) return false;
+      this.shares.add(user, bytes);
       this.#loadedBytes += bytes;
       this.#forget(sha);
       this.#loaded.set(sha, script);
@@ -120,7 +127,11 @@ export class ScriptCache {
 
   remove(sha: string): void {
     const loaded = this.#loaded.get(sha);
-    if (loaded !== undefined) this.#loadedBytes -= loaded.text.length + ENTRY_OVERHEAD_BYTES;
+    if (loaded !== undefined) {
+      const bytes = loaded.text.length + ENTRY_OVERHEAD_BYTES;
+      this.#loadedBytes -= bytes;
+      this.shares.add(loaded.user ?? '', -bytes);
+    }
     this.#forgetLength(loaded);
     this.#loaded.delete(sha);
     this.#forget(sha);
@@ -140,6 +151,7 @@ export class ScriptCache {
 
   clear(): void {
     this.#loaded.clear();
+    this.shares.clear();
     this.#evaluated.clear();
     this.#byLength.clear();
     this.#loadedBytes = 0;

@@ -5,7 +5,8 @@
 // event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
 //
 // When a limit of the node is reached, the connection that uses the most of it bears the cost: it
-// is refused, or disconnected to make room for a connection that uses less than half as much.
+// is refused, or disconnected to make room for a connection that uses less than half as much. The
+// same rule applies first to users, so that many small connections of one user count together.
 
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
@@ -156,7 +157,7 @@ export class Channels {
     const own = findShortage(usage.subscriptions, key, this.#limits.connection);
     if (own !== undefined) throw refuse(this.#limits.connection, 'subscriptions of a connection');
     const pattern = scope === 'patterns' ? (this.#patterns.get(key) ?? compile(key)) : undefined;
-    this.#makeRoom(usage, key, pattern);
+    this.#makeRoom(listener, key, pattern);
     const subscribers = this.#subscribers[scope].get(key);
     if (subscribers === undefined && pattern !== undefined) this.#addPattern(pattern);
     if (subscribers instanceof Set) subscribers.add(listener);
@@ -289,23 +290,31 @@ export class Channels {
   }
 
   /** Evicts the listeners that use the most, until a subscription fits. Throws VALUE_TOO_LARGE. */
-  #makeRoom(own: ListenerUsage, key: string, pattern: Pattern | undefined): void {
+  #makeRoom(own: Listener, key: string, pattern: Pattern | undefined): void {
     for (;;) {
       const shortage = this.#findNodeShortage(key, pattern);
       if (shortage === undefined) return;
-      const { error, measure, needed } = shortage;
-      // The margin keeps clients of a similar size from evicting each other in turn.
-      let most = 2 * (measure(own) + needed);
-      let largest: Listener | undefined;
-      for (const [listener, usage] of this.#usages) {
-        if (measure(usage) <= most) continue;
-        most = measure(usage);
-        largest = listener;
-      }
-      if (largest === undefined || this.evict === undefined) throw error;
+      const largest = this.#chooseEvicted(own, shortage);
+      if (largest === undefined || this.evict === undefined) throw shortage.error;
       this.evict(largest);
       assert(!this.#usages.has(largest), 'an evicted listener has no subscriptions');
     }
+  }
+
+  /** Returns the largest listener of a much larger user, or a much larger listener of its user. */
+  #chooseEvicted(own: Listener, { measure, needed }: Shortage): Listener | undefined {
+    const byUser = new Map<Listener['account'], Map<Listener, number>>();
+    const totals = new Map<Listener['account'], number>();
+    for (const [listener, usage] of this.#usages) {
+      const { account } = listener;
+      byUser.getOrInsertComputed(account, () => new Map()).set(listener, measure(usage));
+      totals.set(account, (totals.get(account) ?? 0) + measure(usage));
+    }
+    // The margin keeps clients of a similar size from evicting each other in turn.
+    const user = findLargest(totals, 2 * ((totals.get(own.account) ?? 0) + needed));
+    if (user !== undefined) return findLargest(byUser.get(user), 0);
+    const sizes = byUser.get(own.account);
+    return findLargest(sizes, 2 * ((sizes?.get(own) ?? 0) + needed));
   }
 
   #findNodeShortage(key: string, pattern: Pattern | undefined): Shortage | undefined {
@@ -357,6 +366,18 @@ export class Channels {
     this.#patterns.delete(key);
     account(this.#patternUsage, key, -1);
   }
+}
+
+/** Returns the key with the largest size, if that size is above `least`. */
+function findLargest<Key>(sizes: ReadonlyMap<Key, number> | undefined, least: number) {
+  let most = least;
+  let largest: Key | undefined;
+  for (const [key, size] of sizes ?? []) {
+    if (size <= most) continue;
+    most = size;
+    largest = key;
+  }
+  return largest;
 }
 
 function compile(key: string): Pattern {

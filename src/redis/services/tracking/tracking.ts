@@ -408,13 +408,14 @@ export class Tracking {
     }
   }
 
-  /** Returns the prefix by which the session tracks a key, if its user may use the keyspace. */
+  /** Returns the prefix by which the session tracks a key, if its user may see that key. */
   #prefixOf({ tracking, account }: Session, name: string): string | undefined {
     const prefix = tracking?.prefixes?.find((each) => name.startsWith(each, 1));
-    if (prefix === undefined) return undefined;
-    const keyspaces = [databaseAt(this.#store.keyspaces, name.charCodeAt(0))];
-    const denial = account.rights.denial({ command: 'client|tracking', keyspaces });
-    return denial === undefined ? prefix : undefined;
+    if (prefix === undefined || account.mayAll) return prefix;
+    const database = databaseAt(this.#store.keyspaces, name.charCodeAt(0));
+    const denial = account.rights.denial({ command: 'client|tracking', keyspaces: [database] });
+    const isVisible = account.rights.mayAccess(database, Buffer.from(name.slice(1), 'latin1'));
+    return denial === undefined && isVisible ? prefix : undefined;
   }
 
   #send(session: Session, { redirect, redirectNode }: Tracker, keys: InvalidatedKeys): void {

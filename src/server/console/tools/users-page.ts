@@ -6,6 +6,7 @@ import { logIn } from '../api/node-api.ts';
 import { runCommand } from '../api/redis.ts';
 import { unseenChangeError } from '../api/unseen-change.ts';
 import { useUser } from '../shell/contexts.ts';
+import { ROLES } from '../shell/roles.ts';
 import { itemsOf, textOf } from '../text/replies.ts';
 import {
   action,
@@ -30,12 +31,6 @@ interface User {
   readonly passwords: readonly string[];
   readonly rules: string;
 }
-
-const ROLES = {
-  'Read and write': '+@read +@write +@connection +@transaction +@scripting -@dangerous',
-  'Read-only': '+@read +@connection -@dangerous +info',
-  Administrator: '&* +@all',
-} as const;
 
 /** Removes all rights of a user. Unlike `reset`, these words keep its state and its passwords. */
 const RESET_RIGHTS = ['resetkeys', 'resetchannels', 'alldbs', 'nocommands', 'clearselectors'];

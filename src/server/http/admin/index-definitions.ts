@@ -21,7 +21,7 @@ interface IndexOutcomes {
 }
 
 export function listSavedIndexes({ view: { store } }: Call): SavedIndex[] {
-  return (store.search?.definitions.known ?? []).flatMap(({ database, ...definition }) => {
+  return (store.search?.definitions.known ?? []).flatMap(({ database, user: _, ...definition }) => {
     const keyspace = store.keyspaces.find((each) => databaseOf(each) === database);
     return keyspace === undefined ? [] : { keyspace: keyspace.name, ...definition };
   });

@@ -15,6 +15,12 @@ import { accountOf } from '../route-rights.ts';
 
 /** All commands that can be run: subcommands instead of their containers. */
 const RUNNABLE = COMMANDS.flatMap((command) => command.subcommands ?? command);
+/** The commands that change data or the server, or that concern other clients. */
+const CHANGING = RUNNABLE.filter(({ categories, flags, traits }) => {
+  if (categories.includes('@write') || categories.includes('@admin')) return true;
+  if (categories.includes('@scripting')) return !flags.includes('readonly');
+  return traits.publishesTo !== undefined;
+});
 
 export const SESSION_ROUTE = route('GET /v1/session', {
   id: 'getSession',
@@ -38,6 +44,7 @@ export const SESSION_ROUTE = route('GET /v1/session', {
       node: view.name,
       clusterName: view.clusterName,
       isAdmin: rights.isAdmin,
+      isReadOnly: !CHANGING.some(({ name }) => rights.allows(name)),
       devControlUrl: rights.isAdmin ? view.devControlUrl : undefined,
       isOpen: view.resp.info.access.initialAccount.user !== undefined,
       commands: allowedCommands(rights, where, key),

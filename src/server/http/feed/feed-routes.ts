@@ -71,6 +71,7 @@ export const FEED_ROUTES = [
       const events = node.feed.read({
         name: body.consumer,
         user: account.name,
+        hasSeveralUsers: view.resp.info.access.hasSeveralUsers,
         database,
         retentionMs: retentionSeconds && 1000 * retentionSeconds,
         cursor: body.cursor,

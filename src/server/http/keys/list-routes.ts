@@ -1,12 +1,13 @@
 // Routes that count the keys of a keyspace, and list them page by page in slot order. A cursor
 // is the position at which the previous page ended, so it never expires and no node has to remember
 // it. Keys that exist during the whole listing are listed exactly once; other keys may or may not
-// appear.
+// appear. If a page ends at a key that the user may not see, its cursor is a number, as for SCAN.
 
 import type { FastifyReply } from 'fastify';
 import Type from 'typebox';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { isSavedCursor } from '../../../cluster/keyspace/listing/cursor-numbers.ts';
 import { startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
 import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
 import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
@@ -27,6 +28,8 @@ import { accountOf } from '../route-rights.ts';
 
 /** The fields of a KeyPosition: the slot, eight unused digits, and perhaps a key in base64url. */
 const CURSOR = /^(\d{1,5})-[0-9a-f]{8}(?:-([\w-]*))?$/;
+/** The first release whose listings accept a cursor of SCAN. */
+const NUMBERED_CURSOR_RELEASE = 8;
 /** Approximate number of keys in a page of a listing. */
 const PAGE_KEYS = 100;
 
@@ -43,7 +46,7 @@ const ListQuery = exactObject({
     Type.Integer({ minimum: 0, maximum: SLOT_COUNT - 1, description: 'Only keys of this slot.' }),
   ),
   match: optional(text('Only keys that match this glob, as in SCAN: `user:*`.')),
-  permitted: optional(boolean('Only keys that match a key pattern of the user.')),
+  permitted: optional(boolean('Has no effect: a user always gets only its own keys.')),
   cursor: optional(text('`next` of the previous page.')),
 });
 
@@ -66,7 +69,10 @@ export const LIST_ROUTES = [
       const pattern = match === undefined ? undefined : Buffer.from(match);
       const glob = pattern && parseClientGlob(pattern);
       const only = (slot as Slot | undefined) ?? (pattern && onlySlotOf(pattern));
-      const position = cursor === undefined ? startOfSlot(0) : parseCursor(cursor);
+      const previous = /^\d{1,14}$/.test(cursor ?? '') ? Number(cursor) : 0;
+      const position = isSavedCursor(previous)
+        ? await store.loadCursor(keyspace.number, previous)
+        : parseCursor(cursor);
       if (only !== undefined && position.slot > only) return { keys: [], next: null };
       const from = only !== undefined && position.slot < only ? startOfSlot(only) : position;
       const page = await store.listKeys({
@@ -78,11 +84,15 @@ export const LIST_ROUTES = [
       });
       if (page.kind === 'no-answer') throw readFailed(page);
       const { rights } = accountOf(request);
-      const isWanted = (key: Buffer) => {
-        if (query.permitted && !rights.mayAccess(databaseOf(keyspace), key)) return false;
-        return glob?.matches(key) ?? true;
+      const isVisible = (key: Buffer) => rights.mayAccess(databaseOf(keyspace), key);
+      const isWanted = (key: Buffer) => isVisible(key) && (glob?.matches(key) ?? true);
+      const formatNext = (end: KeyPosition) => {
+        const isSecret = end.after !== undefined && !isVisible(end.after);
+        if (!isSecret || !store.servers.hasRelease(NUMBERED_CURSOR_RELEASE))
+          return formatCursor(end);
+        return String(store.saveCursor(keyspace.number, end, previous));
       };
-      const next = page.next === undefined ? null : formatCursor(page.next);
+      const next = page.next === undefined ? null : formatNext(page.next);
       return sendPage(reply, { keys: page.keys, isWanted, next }, shared);
     },
   }),
@@ -131,7 +141,8 @@ function formatCursor({ slot, after }: KeyPosition): string {
   return after === undefined ? front : `${front}-${after.toString('base64url')}`;
 }
 
-function parseCursor(cursor: string): KeyPosition {
+function parseCursor(cursor: string | undefined): KeyPosition {
+  if (cursor === undefined) return startOfSlot(0);
   const [, slot = '', key] = CURSOR.exec(cursor) ?? [];
   if (slot === '' || Number(slot) >= SLOT_COUNT) {
     throw badRequest(

@@ -24,6 +24,7 @@ import {
   type ServerRow,
   serverCommands,
 } from '../../../redis/server-state/client-call.ts';
+import { keySelector } from './scan-commands.ts';
 
 const SLOT_LISTING: RowTraits = {
   ...KEYLESS,
@@ -166,6 +167,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       if (slot === undefined || count === undefined) return NOT_AN_INTEGER;
       if (!isSlot(slot) || count < 0n) return error('ERR Invalid slot or number of keys');
       const wanted = Math.min(Number(count), await countStoredKeys(call, Number(slot) as Slot));
+      const select = keySelector(call);
       const keys: Buffer[] = [];
       let from = { slot: Number(slot) as Slot };
       while (keys.length < wanted) {
@@ -176,7 +178,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
           count: wanted - keys.length,
         });
         if (page.kind === 'no-answer') return readFailedReply(page);
-        keys.push(...page.keys.slice(0, wanted - keys.length));
+        keys.push(...(await select(page.keys)).slice(0, wanted - keys.length));
         if (page.next === undefined) break;
         from = page.next;
       }

@@ -7,6 +7,7 @@ import { integer64 } from '../../../base/integer64.ts';
 import { REDIS_VERSION } from '../../../base/versions.ts';
 import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
 import { DEFAULT_USER } from '../../../parts/access/user.ts';
+import { describeExceededShare } from '../../../parts/access/user-shares.ts';
 import type { Account, Credentials } from '../../../redis/auth/access-control.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { wordAt } from '../../../redis/commands/logged-words.ts';
@@ -38,6 +39,9 @@ const WRONG_PASSWORD = error('WRONGPASS invalid username-password pair or user i
 const NO_PASSWORD_SET = error(
   'ERR AUTH <password> called without any password configured for the default user. ' +
     'Are you sure your configuration is correct?',
+);
+const TOO_MANY_LOGINS = error(
+  `ERR max number of clients reached: ${describeExceededShare("this node's connections")}`,
 );
 
 const HANDSHAKE = 'noscript loading stale fast no_auth allow_busy';
@@ -329,6 +333,10 @@ function login(
   const found = server.access.login([credentials], loginSource);
   const finishLogin = (account: Account | undefined): Reply => {
     if (account === undefined) return WRONG_PASSWORD;
+    if (account !== session.account && !session.isHttp && !server.admitLogin(account)) {
+      session.isQuitting = true;
+      return TOO_MANY_LOGINS;
+    }
     session.account = account;
     return onDone();
   };

@@ -28,6 +28,7 @@ import type {
 } from '../../../dynamo/protocol/request.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { ManyKeys } from '../../../redis/commands/access/many-keys.ts';
+import { findVisibility } from '../../../redis/commands/access/visible-keys.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { parseCursor } from '../../../redis/commands/element-scan.ts';
 import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
@@ -344,7 +345,7 @@ async function randomKey(call: ClientCall): Promise<Reply> {
   const { keyspace, server, store } = call;
   const slots = server.redirect === 'moved' ? ownSlots(call) : SlotSet.ALL;
   const picked = await store.pickKey(keyspace, slots);
-  if (picked !== undefined) {
+  if (picked !== undefined && (findVisibility(call)?.(picked) ?? true)) {
     const from = positionBefore(picked);
     const page = await pageOf(call, { from, lastSlot: from.slot, count: 1 });
     if (page.kind === 'no-answer') return readFailedReply(page);
@@ -360,11 +361,13 @@ async function randomKey(call: ClientCall): Promise<Reply> {
 
 /** Returns a random key of the first page that has keys, or null if no page has any. */
 async function pickFromNextPage(call: ClientCall, request: PageRequest): Promise<Reply> {
+  const select = keySelector(call);
   let from: KeyPosition | undefined = request.from;
   while (from !== undefined) {
     const page: KeyPage = await pageOf(call, { ...request, from });
     if (page.kind === 'no-answer') return readFailedReply(page);
-    if (page.keys.length > 0) return page.keys[randomInt(page.keys.length)] as Buffer;
+    const keys = await select(page.keys);
+    if (keys.length > 0) return keys[randomInt(keys.length)] as Buffer;
     from = page.next;
   }
   return null;
@@ -381,17 +384,19 @@ function ownSlots({ store, transaction }: ClientCall): SlotSet {
 }
 
 /**
- * Returns a function that selects the keys of a page that match the pattern, in time slices. Throws
- * VALUE_TOO_LARGE if the pattern exceeds a limit.
+ * Returns a function that selects the keys of a page that match the pattern and that the user may
+ * see, in time slices. Throws VALUE_TOO_LARGE if the pattern exceeds a limit.
  */
 export function keySelector(
-  { server }: ClientCall,
-  pattern: Buffer | undefined,
+  call: ClientCall,
+  pattern?: Buffer,
 ): (keys: readonly Buffer[]) => Promise<readonly Buffer[]> {
-  if (pattern === undefined) return async (keys) => keys;
-  const glob = parseClientGlob(pattern);
-  const slices = new TimeSlices(server.clock);
-  return (keys) => slices.filter(keys, (key) => glob.matches(key));
+  const isVisible = findVisibility(call);
+  if (pattern === undefined && isVisible === undefined) return async (keys) => keys;
+  const glob = pattern && parseClientGlob(pattern);
+  const slices = new TimeSlices(call.server.clock);
+  const isSelected = (key: Buffer) => (glob?.matches(key) ?? true) && (isVisible?.(key) ?? true);
+  return (keys) => slices.filter(keys, isSelected);
 }
 
 /**

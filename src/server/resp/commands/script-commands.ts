@@ -85,10 +85,13 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: 'script',
     summary: 'Caches a script for EVALSHA on any node and returns its SHA-1.',
-    async run({ args, server, store }) {
-      const added = await addScript(server.scripts, scriptOf(Buffer.from(args[2] as Buffer), true));
+    async run({ args, server, session, store }) {
+      const script = scriptOf(Buffer.from(args[2] as Buffer), true);
+      const user = session.account.name;
+      if (typeof script !== 'string') script.user = user;
+      const added = await addScript(server.scripts, script);
       if ('refused' in added) return added.refused;
-      await loadEverywhere(store, added.text);
+      await loadEverywhere(store, { text: added.text, user });
       return added.sha;
     },
   }),

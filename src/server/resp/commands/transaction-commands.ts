@@ -5,6 +5,7 @@ import { TimeSlices } from '../../../base/host/time-slices.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
 import type { GetOutcome } from '../../../dynamo/protocol/request.ts';
+import type { UserBudget } from '../../../parts/access/user-shares.ts';
 import { NO_RANGES } from '../../../parts/datatypes/strings/excerpt.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { MANY_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
@@ -66,9 +67,10 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     traits: { ...NEVER_QUEUED, order: 'transaction', transactionStep: 'begin' },
     summary: 'Starts a transaction: later commands are queued until EXEC.',
     since: '1.2.0',
-    run({ server, session }) {
+    run(call) {
+      const { session } = call;
       if (session.transaction !== undefined) return error('ERR MULTI calls can not be nested');
-      session.transaction = new OpenTransaction(server.transactionMemory);
+      session.transaction = new OpenTransaction(budgetOf(call));
       return OK;
     },
   },
@@ -144,11 +146,8 @@ async function watch(call: ClientCall): Promise<Reply> {
 }
 
 /** Returns an error if the key cannot be watched. */
-function addWatched(
-  { keyspace, server, session, store }: ClientCall,
-  key: Buffer,
-  read: GetOutcome,
-): Reply | undefined {
+function addWatched(call: ClientCall, key: Buffer, read: GetOutcome): Reply | undefined {
+  const { keyspace, session, store } = call;
   if (read.kind === 'no-answer') {
     if (!keyspaceAt(store.keyspaces, keyspace)?.isActiveActive) return readFailedReply(read);
     // An EXEC that is pipelined behind the failure could otherwise succeed without a majority.
@@ -156,7 +155,7 @@ function addWatched(
     return WATCH_NEEDS_MAJORITY;
   }
   const name = nameOf(keyspace, key);
-  const memory = server.transactionMemory;
+  const memory = budgetOf(call);
   // The command may repeat the key, or a concurrent WATCH may have added it.
   if (session.watched.has(name)) return undefined;
   if (session.watched.size >= WATCHED_MAX) return TOO_MANY_WATCHED;
@@ -164,6 +163,10 @@ function addWatched(
   const version = watchedVersionOf(read);
   session.watched.set(name, { keyspace, key, version, context: read.context, memory });
   return undefined;
+}
+
+function budgetOf({ server, session }: ClientCall): UserBudget {
+  return server.transactionShares.limit(server.transactionMemory, session.account.name);
 }
 
 function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {

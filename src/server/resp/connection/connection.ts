@@ -129,6 +129,7 @@ export class Connection {
         isWaitingForClient: () => this.#isWaitingForClient(),
         onChange: requestFlush,
         onFailure: (reason) => this.#endLongPipeline(reason),
+        findUser: () => session.account.name,
       },
     });
     const redirects = new Redirects({ isReady, server, session, store });

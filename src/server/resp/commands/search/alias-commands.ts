@@ -16,6 +16,7 @@ import { OK, type Reply } from '../../../../redis/commands/replies/reply.ts';
 import { checkIndexRights } from '../../../../redis/commands/search/index-rights.ts';
 import type { ClientCall } from '../../../../redis/server-state/client-call.ts';
 import {
+  findSharingUser,
   INDEX_CHANGE,
   INDEX_READ,
   INDEX_USE,
@@ -79,7 +80,7 @@ async function setAlias(
 ): Promise<Reply> {
   const { database, name: alias } = indexNameOf(call);
   const name = toByteString(call.args[2] as Buffer);
-  await search.definitions.updateAllIn(database, (records) => {
+  const move = (records: readonly IndexRecord[]) => {
     const target = records.find((each) => nameOfIndex(each) === name);
     if (target === undefined) throw UNKNOWN_TARGET;
     checkRights(call, target);
@@ -90,7 +91,8 @@ async function setAlias(
       checkRights(call, owner);
     }
     return withAlias(records, alias, target);
-  });
+  };
+  await search.definitions.updateAllIn(database, move, findSharingUser(call));
   return OK;
 }
 

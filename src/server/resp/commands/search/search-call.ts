@@ -97,3 +97,8 @@ export async function listRecords(call: ClientCall, search: SearchIndexes): Prom
 export function indexNameOf({ args, keyspace, store }: ClientCall): IndexName {
   return { database: databaseAt(store.keyspaces, keyspace), name: toByteString(args[1] as Buffer) };
 }
+
+/** Returns the user whose share limits the definitions, or undefined if there is only one user. */
+export function findSharingUser({ server, session }: ClientCall): string | undefined {
+  return server.access.hasSeveralUsers ? session.account.name : undefined;
+}

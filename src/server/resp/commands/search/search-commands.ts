@@ -21,6 +21,7 @@ import { describeIndex } from './describe-index.ts';
 import { dropIndex } from './drop-index.ts';
 import { runQuery } from './run-query.ts';
 import {
+  findSharingUser,
   INDEX_CHANGE,
   INDEX_READ,
   INDEX_USE,
@@ -123,10 +124,11 @@ export const SEARCH_COMMANDS = serverCommands('search', [
 async function createIndex(call: ClientCall, search: SearchIndexes): Promise<Reply> {
   const name = indexNameOf(call);
   checkIndexRights(call, parseDefinition(call.args.slice(1)));
-  await search.definitions.update(name, (words) => {
+  const create = (words: readonly string[] | undefined) => {
     if (words !== undefined) throw INDEX_EXISTS;
     return call.args.slice(1).map((word) => toByteString(word));
-  });
+  };
+  await search.definitions.update(name, create, findSharingUser(call));
   search.build(name);
   return OK;
 }
@@ -140,11 +142,12 @@ async function alterIndex(call: ClientCall, search: SearchIndexes): Promise<Repl
   if (action.toUpperCase() !== 'SCHEMA ADD') {
     throw new SearchError(`ERR FT.ALTER supports only SCHEMA ADD, not ${abbreviate(action)}`);
   }
-  await search.definitions.update(name, (words) => {
+  const alter = (words: readonly string[] | undefined) => {
     if (words === undefined) throw UNKNOWN_INDEX;
     checkIndexRights(call, parseRecordedDefinition(words));
     return addFields(words, fields);
-  });
+  };
+  await search.definitions.update(name, alter, findSharingUser(call));
   search.build(name);
   return OK;
 }
