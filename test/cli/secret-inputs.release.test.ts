@@ -179,11 +179,11 @@ test('ACL LOAD reaches all processes, and the machines with the same files', asy
   writeFileSync(own, aclOf('a'));
   writeFileSync(other, aclOf('unfinished'));
   equal(await send(machine.port, ['ACL LOAD']), 'OK');
-  deepEqual(await listUsers(), ['a,default', 'a,default', 'a,b,default']);
+  deepEqual(await listUsers(), ['a,default', 'a,default', 'a,default']);
   await until('the log names the other machine', () => /"n2".*files differ/.test(machine.log));
 
   writeFileSync(own, 'user broken +gte');
   match(await send(machine.port, ['ACL LOAD']), /own.acl:1/);
   await restartSecond(machine, machine.port + 20);
-  deepEqual(await listUsers(), ['a,default', 'a,default', 'a,b,default']);
+  deepEqual(await listUsers(), ['a,default', 'a,default', 'a,default']);
 });

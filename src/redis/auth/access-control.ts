@@ -24,7 +24,12 @@ import {
   type User,
   type UserRecord,
 } from '../../parts/access/user.ts';
-import { effectiveUsers, overwriteRecords, toRecord } from '../../parts/access/user-precedence.ts';
+import {
+  effectiveUsers,
+  listRevivedUsers,
+  overwriteRecords,
+  toRecord,
+} from '../../parts/access/user-precedence.ts';
 import { applyAclRules, type CommandCatalog } from '../../parts/access/user-rules.ts';
 import type { Permissions } from '../commands/call.ts';
 import { AccessLog } from './access-log.ts';
@@ -174,9 +179,12 @@ export class AccessControl {
    * Rejects with BAD_OPTION, in which case nothing has changed, or like distribute().
    */
   async reload(): Promise<ChangeOutcome> {
-    const known = [...this.#settings.users.map(toRecord), ...this.#decided];
+    // A password that the cluster accepts must get the cluster's hash, or it would seem revoked.
+    const known = [...this.#decided, ...this.#settings.users.map(toRecord)];
     const { users, distribute } = await this.#dependencies.source.load(known);
-    this.#replaceSettings(reloadedSettings(users, this.#settings));
+    const settings = reloadedSettings(users, this.#settings);
+    refuseRevivals(listRevivedUsers(this.#decided, settings.changes));
+    this.#replaceSettings(settings);
     try {
       return await this.#changeUsers((records) => records);
     } finally {
@@ -424,6 +432,11 @@ export class AccessControl {
     );
   }
 
+  /** Whether the cluster has deleted a user with this name, and has not created it again. */
+  isDeleted(name: string): boolean {
+    return this.#decided.some((record) => record.name === name && record.rules === undefined);
+  }
+
   /** Deletes users on all nodes. */
   async deleteUsers(names: readonly string[]): Promise<ChangeOutcome> {
     return await this.#changeUsers((decided) => {
@@ -447,6 +460,18 @@ function describeKeyspaceRules(users: readonly User[], keyspace: NamedKeyspace, 
     const rule = findKeyspaceRule(user, keyspace);
     return rule === undefined ? [] : printable(`${user.name} (${rule}${place})`);
   });
+}
+
+/** Throws BAD_OPTION if the files would undo revocations for these users. */
+function refuseRevivals(names: readonly string[]): void {
+  if (names.length === 0) return;
+  const why =
+    'the files would bring back a deleted user, or a revoked password or right, of: ' +
+    printable(names.join(', '));
+  const fix =
+    'Nothing was changed. Update or remove these users in the files. To undo a revocation, use ' +
+    'ACL SETUSER.';
+  throw badOption(why, fix);
 }
 
 function withRecord(records: readonly UserRecord[], record: UserRecord): readonly UserRecord[] {

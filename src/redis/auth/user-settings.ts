@@ -2,7 +2,11 @@
 // published to the cluster. access/user-precedence.ts explains the precedence rule.
 
 import { DEFAULT_USER, type User, type UserRecord } from '../../parts/access/user.ts';
-import { changedSettings, toRecord } from '../../parts/access/user-precedence.ts';
+import {
+  compareSettings,
+  type SettingsChange,
+  toRecord,
+} from '../../parts/access/user-precedence.ts';
 
 /** A file may have been emptied or cut off by accident, so only a line can open a node. */
 export const DEFAULT_USER_MISSING = {
@@ -38,7 +42,7 @@ export interface UserSettings {
    */
   readonly saved: readonly UserRecord[] | undefined;
   /** Records that must overwrite the cluster's records. They apply on this node immediately. */
-  readonly changes: readonly UserRecord[];
+  readonly changes: readonly SettingsChange[];
 }
 
 export function hasDefaultUser(users: readonly { readonly name: string }[]): boolean {
@@ -50,12 +54,25 @@ export function settingsAtStart(
   users: readonly User[],
   saved: readonly UserRecord[] | undefined,
 ): UserSettings {
-  const changes = saved === undefined ? [] : changedSettings(saved, users.map(toRecord));
-  return { users, saved, changes };
+  const compared = saved === undefined ? [] : compareSettings(saved, users.map(toRecord));
+  return { users, saved, changes: compared.filter(({ before, rules }) => before !== rules) };
+}
+
+/** Returns the same settings with the users in `rehashed`, whose passwords have other salts. */
+export function withHashesOf(settings: UserSettings, rehashed: readonly User[]): UserSettings {
+  const byName = new Map(rehashed.map((user) => [user.name, user]));
+  const changes = settings.changes.map((change) => {
+    const user = byName.get(change.name);
+    return user === undefined ? change : { ...change, ...toRecord(user) };
+  });
+  const users = settings.users.map((user) => byName.get(user.name) ?? user);
+  return { users, saved: settings.saved, changes };
 }
 
 /** Returns the settings after ACL LOAD. Every listed or removed user counts as changed. */
 export function reloadedSettings(users: readonly User[], before: UserSettings): UserSettings {
-  const known = [...(before.saved ?? []), ...before.users].map(({ name }) => ({ name }));
-  return { users, saved: before.saved, changes: changedSettings(known, users.map(toRecord)) };
+  // The cluster does not know of the changes that are still pending.
+  const published = before.changes.map((change) => ({ name: change.name, rules: change.before }));
+  const known = [...before.users.map(toRecord), ...published];
+  return { users, saved: before.saved, changes: compareSettings(known, users.map(toRecord)) };
 }

@@ -15,18 +15,21 @@ import { silentLog } from '../../base/host/node-log.ts';
 import { type Address, UUID_BYTES, uuidFromBytes } from '../../base/ids.ts';
 import type { ChangeOutcome } from '../../cluster/node/control/members/member-changes.ts';
 import type { Node } from '../../cluster/node/node.ts';
-import type { UserRecord } from '../../parts/access/user.ts';
+import { rulesOf, type User, type UserRecord } from '../../parts/access/user.ts';
 import { writeAddressRecord } from '../../parts/storage/open-engine.ts';
 import type { AccessControl } from '../../redis/auth/access-control.ts';
 import { tokenHash } from '../../redis/auth/passwords.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import { openAccessControl } from './node-access.ts';
+import { readSavedUsers } from '../config/saved-users.ts';
+import { createAccessControl, openAccessControl } from './node-access.ts';
 
 const VISITOR = { host: '127.0.0.1', client: '127.0.0.1:1', way: 'AUTH', describe: () => '' };
 const hashed = (password: string) => `#${tokenHash(password)}`;
 
 class Cluster {
   hasMajority = true;
+  /** Whether a starting node has the current records on its disk. */
+  hasStoredRecords = false;
   /** The value of KVORUM_PASSWORD. */
   password: string | undefined;
   passwordFile: string | undefined;
@@ -66,7 +69,12 @@ class Cluster {
     const hurried = { ...clock, after: (_: number, run: () => void) => clock.after(1, run) };
     const log: Log = { ...silentLog, warn: (_, fields) => this.warnings.push(`${fields?.why}`) };
     const parts = { clock: hurried, log, running: () => node };
-    const access = await openAccessControl(config, parts);
+    const access = this.hasStoredRecords
+      ? await createAccessControl(config, parts, {
+          decided: this.#records,
+          saved: await readSavedUsers(config.dataDirectory),
+        })
+      : await openAccessControl(config, parts);
     this.#nodes.set(name, access);
     access.follow(this.#records);
     await access.publishSettings();
@@ -142,6 +150,67 @@ test('a node that returns with an outdated file changes nothing', async (t) => {
   await n1.deleteUsers(['app']);
   equal((await cluster.start('n2', line)).findUser('app'), undefined);
   equal((await cluster.start('new', line)).findUser('app'), undefined);
+});
+
+test('an outdated file keeps nothing that was revoked in the file of another node', async (t) => {
+  const cluster = new Cluster(t);
+  const outdated = `user app on ${hashed('one')}\nuser gone on ${hashed('one')}`;
+  await cluster.start('n2', outdated);
+  const n1 = await cluster.start('n1', outdated);
+  writeFileSync(cluster.path('users.acl'), `user app on ${hashed('two')}`);
+  await n1.reload();
+  for (const name of ['n2', 'new']) {
+    const node = await cluster.start(name, outdated);
+    deepEqual([validPasswords(node, 'app'), node.findUser('gone')], [['two'], undefined], name);
+  }
+});
+
+const [ONE, TWO] = [hashed('one'), hashed('two')];
+
+for (const [line, revocation, edit, expected] of [
+  [`on ${ONE}`, `resetpass ${TWO}`, '+get', `on ${TWO} resetchannels -@all +get`],
+  ['on nopass', ONE, '+get', `on ${ONE} resetchannels -@all +get`],
+  ['on', 'off', ONE, `off ${ONE} resetchannels -@all`],
+  ['+get +set', '-set', '+ttl', 'off resetchannels -@all +get +ttl -set'],
+  ['+@all', '-flushall', '-keys', 'off resetchannels +@all -keys -flushall'],
+  ['+@all', '-@all +get', '-keys', 'off resetchannels -@all +get -keys'],
+  ['~a ~b', 'resetkeys ~a %R~b', '~c', 'off ~a ~c resetchannels -@all'],
+  ['~* &*', 'resetkeys ~a resetchannels', 'on', 'on ~a resetchannels -@all'],
+  ['db=0,2', 'db=0', 'on', 'on resetchannels db=0 -@all'],
+  ['(~a +get)', 'clearselectors', 'on', 'on resetchannels -@all'],
+] as const) {
+  const title = revocation.replace(/#\w+/, '#hash');
+  test(`neither ACL LOAD nor an edit of the line undoes "${title}"`, async (t) => {
+    const cluster = new Cluster(t);
+    let n1 = await cluster.start('n1', `user app ${line}`);
+    await n1.setUser('app', revocation.split(' '));
+    const revoked = n1.findUser('app');
+    await rejects(n1.reload(), /would bring back .* of: app$/);
+    deepEqual(n1.findUser('app'), revoked);
+    n1 = await cluster.start('n1', `user app ${line} ${edit}`);
+    equal(rulesOf(n1.findUser('app') as User), expected);
+  });
+}
+
+test('a deleted user returns from its line only with a new password', async (t) => {
+  const cluster = new Cluster(t);
+  const n1 = await cluster.start('n1', `user app on ${ONE}`);
+  await n1.deleteUsers(['app']);
+  await rejects(n1.reload(), /would bring back .* of: app$/);
+  equal((await cluster.start('n1', `user app on ${ONE} +get`)).findUser('app'), undefined);
+  deepEqual(validPasswords(await cluster.start('n1', `user app on ${TWO}`), 'app'), ['two']);
+});
+
+test('a password does not seem revoked because another node has salted it', async (t) => {
+  const cluster = new Cluster(t);
+  cluster.hasStoredRecords = true;
+  const n1 = await cluster.start('n1', 'user default on >old >new');
+  const n2 = await cluster.start('n2', 'user default on >old >new');
+  await cluster.start('n3', 'user default on >old >new');
+  await n1.setUser('default', ['+get']);
+  await n2.reload();
+  deepEqual(await listLogins(await cluster.start('n3', 'user default on >new')), ['new']);
+  deepEqual((await cluster.start('n1', 'user default on >new')).overruled, []);
 });
 
 test('a password is rotated without a moment in which the new one fails', async (t) => {
@@ -223,7 +292,7 @@ test('a node warns of the hidden characters of its password, but not of others',
   );
 });
 
-test('ACL LOAD undoes ACL SETUSER, and changes nothing if the file is wrong', async (t) => {
+test('ACL LOAD undoes a grant of ACL SETUSER, and changes nothing if the file is wrong', async (t) => {
   const cluster = new Cluster(t);
   const n1 = await cluster.start('n1', `user app on ${hashed('one')}`);
   await n1.setUser('app', [hashed('two')]);

@@ -24,6 +24,7 @@ import {
   DEFAULT_USER_MISSING,
   hasDefaultUser,
   settingsAtStart,
+  withHashesOf,
 } from '../../redis/auth/user-settings.ts';
 import { CATALOG } from '../../server/resp/command-table.ts';
 import { readConfiguredUsers } from '../config/configured-users.ts';
@@ -136,7 +137,12 @@ export async function createAccessControl(
   const matchesFile = async (hashes: readonly string[]) => {
     return (await passwords.findMatchingSecret(password, hashes)) !== undefined;
   };
-  const settings = settingsAtStart(users, saved?.users);
+  const rehashed = await rehashRecordedUsers(
+    read.filter((user) => users.includes(user)),
+    decided,
+    () => readConfiguredUsers(config.users, passwords, [...decided, ...known]),
+  );
+  const settings = withHashesOf(settingsAtStart(users, saved?.users), rehashed);
   const isSaved =
     saved?.requiresCertificates === requiresClientCertificates(config) &&
     saved.requiresTls === requiresTls(config);
@@ -167,6 +173,24 @@ export async function createAccessControl(
   access.follow(decided);
   created.resolve(access);
   return access;
+}
+
+/**
+ * Each node salts the passwords of its files by itself. Returns the users whose records lack one of
+ * their hashes, as `readAgain` gives them: with the record's hash wherever the password is the same.
+ */
+async function rehashRecordedUsers(
+  users: readonly User[],
+  decided: readonly UserRecord[],
+  readAgain: () => Promise<readonly User[]>,
+): Promise<readonly User[]> {
+  const recorded = new Map(decided.map(({ name, rules }) => [name, rules]));
+  const differing = users.filter(({ name, secrets }) => {
+    return secrets.some((hash) => recorded.get(name)?.includes(hash) === false);
+  });
+  if (differing.length === 0) return [];
+  const names = new Set(differing.map(({ name }) => name));
+  return (await readAgain()).filter(({ name }) => names.has(name));
 }
 
 /** Returns the configured password, and warns if clients are likely to send another text. */
@@ -219,7 +243,6 @@ export function applyUserSettings(access: AccessControl, log: Log): void {
   void access.publishSettings();
   const { overruled } = access;
   if (overruled.length === 0) return;
-  const why =
-    'the users were changed in the cluster more recently; ACL LOAD applies the settings again';
+  const why = 'the users were changed in the cluster more recently; update them in the files';
   log.warn('users in the settings are not read', { users: printable(overruled.join(' ')), why });
 }
