@@ -171,7 +171,15 @@ test('a backup is restored into another cluster', async (t) => {
       /2 definitions were skipped:\n {2}user shop .*\n {2}keyspace carts \(conflict-rule/,
     );
     deepEqual(await to.send('FCALL', 'price', '0'), Buffer.of(0xe4));
-    const again = await run(target, 'restore', directory, '--drop-siblings', '--replace');
+    const again = await run(
+      target,
+      'restore',
+      directory,
+      '--drop-siblings',
+      '--replace',
+      '--with',
+      'all',
+    );
     match(again.stdout, /users: 1 written \(shop\).*\nfunction libraries: 0 written, 1 identical/);
     deepEqual(await to.send('ACL', 'LIST'), await from.send('ACL', 'LIST'));
     const headers = { authorization: `Basic ${btoa('shop:secret')}` };
@@ -234,7 +242,15 @@ test('a backup is restored into another cluster', async (t) => {
     equal(await from.send('ACL', 'SETUSER', 'default', '>former'), 'OK');
     const url = source.httpUrl.replace('//', '//default:former@');
     equal((await runKvorum(['backup', other, '--url', url])).code, 0);
-    const { stdout } = await run(target, 'restore', other, '--missing', '--drop-siblings');
+    const { stdout } = await run(
+      target,
+      'restore',
+      other,
+      '--missing',
+      '--drop-siblings',
+      '--with',
+      'users',
+    );
     match(stdout, /the user default has the passwords .* of the backup.*lock-out/);
     equal((await fetch(`${target.httpUrl}/v1/definitions`)).status, 401);
   });

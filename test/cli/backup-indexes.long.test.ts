@@ -42,7 +42,10 @@ test('a restore brings back the indexes that a flush has dropped', async (t) => 
   ok(stderr.includes('leaves out the index bikes'), stderr);
   ok(stderr.includes(`${create}, then FT.ALIASADD shop bikes`), stderr);
   deepEqual([code, await send('FT._LIST')], [0, '']);
-  await run('restore', '--missing', '--match', 'bike:*');
+  const unasked = await run('restore', '--missing');
+  match(unasked.stderr, /indexes: bikes, owners\n.*--with indexes/);
+  deepEqual([unasked.code, await send('FT._LIST')], [0, '']);
+  await run('restore', '--missing', '--match', 'bike:*', '--with', 'indexes');
   deepEqual([await send('FT._LIST'), await send(query)], ['bikes', '1,bike:1']);
 
   equal(await send('FLUSHALL'), 'OK');
@@ -61,15 +64,18 @@ test('a restore brings back the indexes that a flush has dropped', async (t) => 
   );
   match(recipe.stdout, /indexes: 2 written \(bikes, owners\)/);
   equal(await send(query), '1,bike:1');
-  match((await run('restore', '--missing')).stdout, /indexes: 0 written, 2 identical/);
+  const repeated = await run('restore', '--missing', '--with', 'indexes');
+  match(repeated.stdout, /indexes: 0 written, 2 identical/);
   doesNotMatch((await run('restore', '--missing', '--keys-only')).stderr, /index/);
 
   await send('FT.DROPINDEX bikes');
   await send('FT.CREATE bikes SCHEMA other TAG');
   await send('FT.ALIASADD shop owners');
   for (const flags of [['--missing'], ['--replace', '--match', 'bike:*']]) {
-    match((await run('restore', ...flags)).stdout, /kept bikes: .* different.*kept shop: /s);
+    const { stdout } = await run('restore', ...flags, '--with', 'indexes');
+    match(stdout, /kept bikes: .* different.*kept shop: /s);
   }
-  match((await run('restore', '--replace')).stdout, /indexes: 1 written.*aliases: 1 written/s);
+  const replaced = await run('restore', '--replace', '--with', 'indexes');
+  match(replaced.stdout, /indexes: 1 written.*aliases: 1 written/s);
   equal(await send(query), '1,bike:1');
 });

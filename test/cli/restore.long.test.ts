@@ -235,7 +235,8 @@ test('restores into a cluster that has keys', async (t) => {
       const plain = { ...request, extent: undefined, match: 'note' };
       await send(0, 'SET', 'note', 'unrelated');
       await rejects(runRestore({ ...plain, isKeysOnly: true }), { code: 'NO_SUCH_KEYSPACE' });
-      const { stdout } = await restore('--match note');
+      match((await restore('--match note', 6)).stderr, /keyspaces: notes\n.*--with keyspaces/);
+      const { stdout } = await restore('--match note --with keyspaces');
       match(stdout, /^keyspace notes is defined as number 20$/m);
       match(stdout, /^notes: 1 keys written, 0 deleted/m);
       equal(await read(0, 'note'), 'unrelated');
@@ -251,16 +252,62 @@ test('restores into a cluster that has keys', async (t) => {
   });
 
   await t.test('--dry-run defines nothing, and predicts the counts', async () => {
-    for (const line of ['--replace', '--keyspace notes --into copy --match l*']) {
+    for (const line of ['--replace --with keyspaces', '--keyspace notes --into copy --match l*']) {
       const before = await readDefinitions();
       const predicted = JSON.parse((await restore(`${line} --dry-run --json`)).stdout);
       deepEqual(await readDefinitions(), before);
       const actual = JSON.parse((await restore(`${line} --json`)).stdout);
       deepEqual(predicted.keyspaces, actual.keyspaces);
       equal(predicted.created[0].name, actual.created[0].name);
-      deepEqual(actual.untouched, line === '--replace' ? ['later'] : []);
+      deepEqual(actual.untouched, line.startsWith('--replace') ? ['later'] : []);
     }
     equal(await read(9, 'key'), '');
     equal(await read(21, 'key'), 'new');
+  });
+
+  await t.test('a definition is restored only if its kind is named', async () => {
+    const loadLibrary = (name: string, result: number) => {
+      const body = `redis.register_function('${name}', function() return ${result} end)`;
+      return send(0, 'FUNCTION', 'LOAD', 'REPLACE', `#!lua name=${name}\n${body}`);
+    };
+    const setPassword = (name: string, digit: string) => {
+      return send(0, 'ACL', 'SETUSER', name, 'on', 'resetpass', `#${digit.repeat(64)}`);
+    };
+    for (const name of ['changed', 'deleted']) {
+      await setPassword(name, 'a');
+      await loadLibrary(name, 1);
+    }
+    await send(0, 'CONFIG', 'SET', 'slowlog-log-slower-than', 20_000);
+    await backUp();
+    const saved = await cluster.definitions();
+    await setPassword('changed', 'b');
+    await loadLibrary('changed', 2);
+    await send(0, 'ACL', 'DELUSER', 'deleted');
+    await send(0, 'FUNCTION', 'DELETE', 'deleted');
+    await send(0, 'CONFIG', 'SET', 'slowlog-log-slower-than', 30_000);
+    await dropNotes();
+    await send(0, 'FLUSHALL');
+    const later = await readDefinitions();
+
+    for (const line of ['--json', '--missing --json', '--replace --json']) {
+      deepEqual(JSON.parse((await restore(line, 6)).stdout).unasked, {
+        users: ['changed', 'deleted'],
+        functions: ['changed', 'deleted'],
+        settings: ['slowlog-log-slower-than'],
+        keyspaces: ['notes'],
+      });
+      deepEqual(await readDefinitions(), later, line);
+    }
+    // Another cluster without keys counts as new, so its nodes must remember a deleted user.
+    const { users } = await cluster.restoreDefinitions({ ...saved, libraries: [] }, 'keep', []);
+    deepEqual(users[1], { name: 'deleted', result: 'kept', why: 'the cluster has deleted it' });
+
+    const { stdout } = await restore('--missing --with users,keyspaces');
+    match(stdout, /^users: 1 written \(deleted\), 0 identical, 1 kept/m);
+    deepEqual((await cluster.definitions()).libraries, later.libraries);
+    equal(await (await fetch(`${httpUrl}/v1/keyspaces/notes/keys/note`)).text(), 'saved');
+    await restore('--replace --with all');
+    const restored = await cluster.definitions();
+    deepEqual({ ...restored, libraries: restored.libraries.toSorted() }, saved);
   });
 });

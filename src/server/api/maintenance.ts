@@ -51,7 +51,8 @@ export const Definitions = Type.Object({
 });
 
 export const ExistingPolicy = Type.Enum(['refuse', 'keep', 'replace'], {
-  description: 'What happens if the cluster defines the same name differently.',
+  description:
+    'What happens if the cluster defines the same name differently, or has deleted the user.',
 });
 
 const DefinitionOutcome = Type.Object({

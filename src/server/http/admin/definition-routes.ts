@@ -140,9 +140,12 @@ async function restoreUsers(
 
 function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): DefinitionVerdict {
   const current = access.findUser(user.name);
+  const unwritten = policy === 'keep' ? 'kept' : 'refused';
+  if (policy !== 'replace' && access.isDeleted(user.name)) {
+    return { result: unwritten, why: 'the cluster has deleted it' };
+  }
   if (current === undefined || isBuiltIn(current)) return { result: 'written' };
   if (rulesOf(current) === rulesOf(user)) return { result: 'identical' };
-  const unwritten = policy === 'keep' ? 'kept' : 'refused';
   if (access.isConfigured(user.name)) {
     // Passwords are salted, so the same file gives other hashes in another cluster.
     if (rulesOf(current) === rulesOf({ ...user, secrets: current.secrets })) {

@@ -6,7 +6,7 @@ import type { RestorePlan } from './restore-plan.ts';
 
 /** Returns a warning for each index of which the target has no index with the same name. */
 export async function describeOmittedIndexes(plan: RestorePlan): Promise<string[]> {
-  if (plan.definitions !== undefined || plan.indexes.length === 0) return [];
+  if (!plan.request.isKeysOnly || plan.indexes.length === 0) return [];
   const { indexes: existing = [] } = await plan.request.cluster.definitions();
   return plan.indexes.flatMap((index) => {
     const { aliases = [], keyspace, words } = index;

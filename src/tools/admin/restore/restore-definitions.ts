@@ -13,11 +13,18 @@ import type {
   ExistingPolicy,
 } from '../../../server/api/maintenance.ts';
 import { nameSavedIndex } from '../backup/backup-directory.ts';
+import type { DefinitionKind } from './definition-choice.ts';
 import type { RestorePlan, RestoreRequest } from './restore-plan.ts';
 import { compareKeyspaces, type KeyspaceDifference } from './saved-keyspaces.ts';
 
 export interface RestoredDefinitions extends DefinitionOutcomes {
   readonly keyspaces: readonly KeyspaceDifference[];
+}
+
+/** Definitions that are sent together, because they have the same policy. */
+interface DefinitionRequest {
+  readonly definitions: Definitions;
+  readonly policy: ExistingPolicy;
 }
 
 const DEFAULT_USER_RESTORED =
@@ -33,20 +40,63 @@ export async function restoreDefinitions(
   const saved = into === undefined && match === undefined ? manifest.definitions?.keyspaces : [];
   const chosen = (saved ?? []).filter(({ name }) => name === (only?.name ?? name));
   const keyspaces = compareKeyspaces(chosen, await cluster.keyspaces());
-  if (describeSaved(wanted).length === 0) {
-    await cluster.endRestore(toEnd);
-    return { keyspaces, users: [], libraries: [] };
+  const requests = await divideByPolicy(request, wanted);
+  if (requests.length === 0) await cluster.endRestore(toEnd);
+  let outcomes: DefinitionOutcomes = { users: [], libraries: [] };
+  for (const each of requests) {
+    const {
+      users,
+      libraries,
+      settings = [],
+      ...search
+    } = await cluster
+      .restoreDefinitions(each.definitions, each.policy, each === requests.at(-1) ? toEnd : [])
+      .catch((error) => refuseAll(each.definitions, messageOf(error)));
+    outcomes = {
+      ...outcomes,
+      ...search,
+      users: [...outcomes.users, ...users],
+      libraries: [...outcomes.libraries, ...libraries],
+      settings: [...(outcomes.settings ?? []), ...settings],
+    };
   }
-  const outcomes = await cluster
-    .restoreDefinitions(wanted, choosePolicy(request), toEnd)
-    .catch((error) => refuseAll(wanted, messageOf(error)));
   return { keyspaces, ...outcomes };
 }
 
-/** A restore of some keys replaces no index, because that index may also serve other keys. */
-function choosePolicy({ extent, match }: RestoreRequest): ExistingPolicy {
-  if (match !== undefined || extent === 'missing') return 'keep';
-  return extent === 'all' ? 'replace' : 'refuse';
+/** Returns the requests in their order. Users come last, because they may lock the command out. */
+async function divideByPolicy(
+  request: RestoreRequest,
+  { users, libraries, indexes = [], settings = {} }: Definitions,
+): Promise<DefinitionRequest[]> {
+  const select = (policy: ExistingPolicy, part: Partial<Definitions>): DefinitionRequest => {
+    return { policy, definitions: { users: [], libraries: [], ...part } };
+  };
+  // Only `replace` writes a user that was deleted, so --missing sends the absent users with it.
+  const wantsDeleted = request.named?.has('users') && request.extent === 'missing';
+  const present = wantsDeleted ? (await request.cluster.definitions()).users : users;
+  const { absent = [], others = [] } = Object.groupBy(users, ({ name }) => {
+    return present.some((each) => each.name === name) ? 'others' : 'absent';
+  });
+  const requests = [
+    select(choosePolicy(request, 'functions'), { libraries }),
+    select(choosePolicy(request, 'indexes'), { indexes }),
+    select(choosePolicy(request, 'settings'), { settings }),
+    select(choosePolicy(request, 'users'), { users: others }),
+    select('replace', { users: absent }),
+  ];
+  return requests.filter(({ definitions }) => describeSaved(definitions).length > 0);
+}
+
+/**
+ * Only a kind that the operator has named is replaced. A restore of some keys replaces no index,
+ * because that index may also serve other keys.
+ */
+function choosePolicy(
+  { extent, match, named }: RestoreRequest,
+  kind: DefinitionKind,
+): ExistingPolicy {
+  if (extent === 'missing' || (kind === 'indexes' && match !== undefined)) return 'keep';
+  return named?.has(kind) ? 'replace' : 'refuse';
 }
 
 function refuseAll(

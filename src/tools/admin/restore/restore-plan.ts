@@ -14,6 +14,13 @@ import type { BackupStore } from '../backup/backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';
 import { LayerReader, sortSlots } from '../backup/layer-reader.ts';
 import { SavedSlots } from '../backup/saved-slots.ts';
+import {
+  chooseDefinitions,
+  type DefinitionKind,
+  inspectTarget,
+  type RestoreTarget,
+  type UnaskedDefinitions,
+} from './definition-choice.ts';
 import { planRecords, type RestoreRecords } from './interrupted-restore.ts';
 import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
@@ -33,6 +40,8 @@ export interface RestoreRequest {
   readonly into?: string | undefined;
   /** A glob that selects the keys. Only the missing keyspaces of these keys are defined. */
   readonly match?: string | undefined;
+  /** The kinds of definitions that the operator has asked for; see definition-choice.ts. */
+  readonly named?: ReadonlySet<DefinitionKind> | undefined;
   /** Whether no keyspace may be defined. */
   readonly isKeysOnly?: boolean | undefined;
   /** Whether a keyspace with the conflict rule `latest` may keep only the newest sibling. */
@@ -66,6 +75,7 @@ export interface RestorePlan extends Selection {
   readonly indexes: readonly SavedIndex[];
   /** The definitions to write after the keys; undefined if the restore has only keys. */
   readonly definitions: Definitions | undefined;
+  readonly unasked: UnaskedDefinitions;
 }
 
 export interface PlannedKeyspace {
@@ -109,9 +119,14 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   const current = await cluster.keyspaces();
   const files = manifest.files.map(({ name }) => name);
   const selection = { request, glob, slots: await SavedSlots.read(store, files) };
-  const { chosen, steps } = await chooseKeyspaces(selection, current);
-  const indexes = await chooseIndexes(selection, chosen);
-  const definitions = chooseDefinitions(request, indexes);
+  const state = await inspectTarget(request, current, await listContinued(request));
+  const { chosen, steps, skipped = [] } = await chooseKeyspaces(selection, current, state);
+  const covering = await chooseIndexes(selection, chosen);
+  const indexes = covering.filter(({ keyspace }) => !skipped.includes(keyspace));
+  const selected = selectDefinitions(request, indexes);
+  const choice = selected && (await chooseDefinitions(request, selected, state));
+  const definitions = choice?.wanted;
+  const unasked = { ...choice?.unasked, ...(skipped.length > 0 && { keyspaces: skipped }) };
   await refuseOldCluster(cluster, { ...selection, keyspaces: chosen, definitions });
   const planned = steps.map((step) => step.saved);
   const targets = [...planned, ...current];
@@ -142,21 +157,32 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   for (const { name } of isReplacingAll(request) ? current : []) {
     if (!includesName(chosen, name) && (await hasObjects(cluster, name))) untouched.push(name);
   }
-  const contents = { keyspaces, indexes, definitions };
+  const contents = { keyspaces, indexes, definitions, unasked };
   return { ...selection, ...contents, steps, untouched, isContinuation, records };
 }
 
-/** A restore of some keys has only their indexes. */
-function chooseDefinitions(
+/** Returns the keyspaces whose keys the restore either refuses, or knows to be its own. */
+async function listContinued({ cluster, extent, match }: RestoreRequest): Promise<Set<string>> {
+  const isPlain = extent === undefined && match === undefined;
+  return new Set(isPlain ? (await cluster.unfinishedRestores()).keys() : []);
+}
+
+/** A restore of some keys has only their indexes, and the kinds that the operator has named. */
+function selectDefinitions(
   request: RestoreRequest,
   indexes: readonly SavedIndex[],
 ): Definitions | undefined {
-  const { into, isKeysOnly, keyspace, manifest, match } = request;
+  const { into, isKeysOnly, keyspace, manifest, match, named } = request;
   if (isKeysOnly || manifest.definitions === undefined) return undefined;
-  if ((into ?? match) !== undefined && indexes.length === 0) return undefined;
+  if ((into ?? match) !== undefined && indexes.length === 0 && !named?.size) return undefined;
   const { users, libraries, settings = {} } = manifest.definitions;
   const isWhole = (into ?? keyspace ?? match) === undefined;
-  const others = isWhole ? { users, libraries, settings } : { users: [], libraries: [] };
+  const has = (kind: DefinitionKind) => isWhole || named?.has(kind);
+  const others = {
+    users: has('users') ? users : [],
+    libraries: has('functions') ? libraries : [],
+    settings: has('settings') ? settings : {},
+  };
   return indexes.length === 0 ? others : { ...others, indexes: [...indexes] };
 }
 
@@ -197,10 +223,17 @@ async function filterCovering(
   return indexes.filter((index) => !unused.has(index));
 }
 
-/** Returns the keyspaces to restore under their names in the cluster, and what to define first. */
-async function chooseKeyspaces(selection: Selection, current: readonly ClusterKeyspace[]) {
+/**
+ * Returns the keyspaces to restore under their names in the cluster, what to define first, and the
+ * missing keyspaces that are skipped, because they may have been dropped on purpose.
+ */
+async function chooseKeyspaces(
+  selection: Selection,
+  current: readonly ClusterKeyspace[],
+  { isNewCluster }: RestoreTarget,
+): Promise<{ chosen: SavedKeyspace[]; steps: readonly KeyspaceStep[]; skipped?: string[] }> {
   const { request } = selection;
-  const { into, isKeysOnly, keyspace, manifest } = request;
+  const { into, isKeysOnly, keyspace, manifest, named } = request;
   if (into !== undefined) {
     const { saved, steps } = renameKeyspace(manifest, { from: keyspace, into }, current);
     return { chosen: [saved], steps: isKeysOnly ? [] : steps };
@@ -209,7 +242,12 @@ async function chooseKeyspaces(selection: Selection, current: readonly ClusterKe
   if (keyspace !== undefined) return { chosen: [keyspace], steps };
   const unused = isReplacingAll(request) ? listUnusedKeyspaces(manifest) : [];
   const existing = unused.filter(({ name }) => includesName(current, name));
-  return { chosen: [...manifest.keyspaces, ...existing], steps };
+  const chosen = [...manifest.keyspaces, ...existing];
+  if (isNewCluster || named?.has('keyspaces')) return { chosen, steps };
+  const skipped = steps
+    .map(({ saved }) => saved.name)
+    .filter((name) => !includesName(current, name));
+  return { chosen: chosen.filter(({ name }) => !skipped.includes(name)), steps: [], skipped };
 }
 
 async function chooseSteps(selection: Selection, current: readonly ClusterKeyspace[]) {
@@ -243,7 +281,7 @@ async function refuseMissing(selection: Selection, missing: readonly SavedKeyspa
   const names = needed.map(({ name, keys }) => `"${name}" (${keys} keys)`).join(', ');
   const how =
     isKeysOnly && manifest.definitions !== undefined
-      ? 'Restore without --keys-only, which creates it'
+      ? 'Restore with --with keyspaces instead of --keys-only, which creates it'
       : 'Create it as in the cluster of the backup (kvorum keyspace create)';
   const fix = `Nothing was changed. ${how}, or restore others with --keyspace.`;
   throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);

@@ -1,6 +1,6 @@
 // `kvorum restore` writes a backup into a cluster, and lists and checks backups.
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { badOption } from '../../../base/errors.ts';
 import { sumOf } from '../../../base/lists/sums.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
@@ -16,6 +16,11 @@ import { checkFiles } from '../../admin/backup/check-backup.ts';
 import { ClusterCopies } from '../../admin/backup/cluster-copies.ts';
 import { describeDamaged, readManifests } from '../../admin/backup/manifest-file.ts';
 import { formatSeconds } from '../../admin/progress.ts';
+import {
+  type DefinitionKind,
+  describeUnasked,
+  parseKinds,
+} from '../../admin/restore/definition-choice.ts';
 import { describeEmptiedKeyspaces } from '../../admin/restore/emptied-keyspaces.ts';
 import { describeOmittedIndexes } from '../../admin/restore/omitted-indexes.ts';
 import {
@@ -54,12 +59,13 @@ import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './ba
 
 const HELP = `
 Examples:
-  $ kvorum restore /backups/shop             into keyspaces without keys
+  $ kvorum restore /backups/shop             everything, into a new cluster
   backup 2 has the state of 2026-11-21T02:00:00.131Z
   default: 1000212 keys written, 0 deleted, 0 left as they are
   users: 2 written (report, shop), 0 identical, 0 kept, 0 left out
   $ kvorum restore /backups/shop --missing   only keys that the cluster does not have
   $ kvorum restore /backups/shop --replace   every key as it was; later keys are deleted
+  $ kvorum restore /backups/shop --missing --with users,functions   these too, if they are absent
   $ kvorum restore /backups/shop --missing --match user:7 --at '10m ago'   one deleted key
   $ kvorum restore /backups/shop --replace --match 'tenant:42:*' --dry-run
   backup 2 has the state of 2026-11-21T02:00:00.131Z
@@ -74,11 +80,13 @@ Examples:
   $ kvorum restore s3://backups/shop --backup 2026-11-20
   $ kvorum restore /backups/shop --print-keyspaces >> kvorum.toml
 
+A new cluster without keys gets all definitions. Any other cluster gets only those that --with
+names, and the indexes of its empty keyspaces. The output lists what is left out.
 The cluster may have any number of nodes. Client writes during the restore are kept, except in a
 linearizable keyspace: stop its clients first. If the restore is interrupted, repeat the same
 command, or give it up with --abandon. KVORUM_URL is the default for --url.
 ${S3_HELP}
-Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
+Exit code 0 means that everything that you asked for was restored. More: docs/operating/backup.md`;
 
 const KEYS_ONLY =
   'This backup has keys only: an earlier release wrote it, without users, functions or keyspaces.';
@@ -88,8 +96,9 @@ const ADVICE_ON_WITHHELD =
   'Clients may have deleted them since the interrupted restore began. To write them anyway, ' +
   'repeat the command with --missing, which brings back all deleted keys; --match selects some.';
 const ADVICE_ON_OMITTED =
-  'Remove the cause and repeat it with --missing. --replace overwrites definitions, ' +
-  '--print-keyspaces shows the keyspaces to configure, and --keys-only ignores all of these.';
+  'Remove the cause, and repeat it with --missing and --with for these kinds. With --replace, ' +
+  '--with overwrites definitions. --print-keyspaces shows the keyspaces to configure, and ' +
+  '--keys-only ignores all of these.';
 
 interface RestoreFlags extends LocationFlags {
   readonly backup?: string;
@@ -100,6 +109,7 @@ interface RestoreFlags extends LocationFlags {
   readonly dryRun?: boolean;
   readonly missing?: boolean;
   readonly replace?: boolean;
+  readonly with?: ReadonlySet<DefinitionKind>;
   readonly keysOnly?: boolean;
   readonly dropSiblings?: boolean;
   readonly printKeyspaces?: boolean;
@@ -127,15 +137,17 @@ const COLUMNS: readonly Column<ListRow>[] = [
 ];
 
 export function defineRestore(command: Command): void {
+  const kinds = 'also restore users, functions, indexes, keyspaces, settings or all, as in a,b';
   addLocationOptions(addHttpOptions(command, '60s'))
     .argument('[location]', 'the backup directory, or s3://BUCKET/PREFIX')
     .option('--backup <number>', 'number or date of a backup, as in --list (default: the latest)')
     .option('--at <time>', 'the latest backup before this time: "2026-11-20 14:05", "10m ago"')
-    .option('--keyspace <name>', 'only this keyspace or database number, and no users or functions')
+    .option('--keyspace <name>', 'only this keyspace or database number')
     .option('--match <pattern>', 'only keys that match this glob, as in SCAN', parsePattern)
     .option('--into <name>', 'write the keys into this other keyspace, which is created if missing')
     .option('--missing', 'write only keys that the cluster does not have')
     .option('--replace', 'reset every key to the backup, and delete keys created since')
+    .addOption(new Option('--with <kinds>', kinds).argParser(parseKinds).conflicts('keysOnly'))
     .option('--keys-only', 'ignore the users, functions, indexes, keyspaces and settings')
     .option('--drop-siblings', 'where the conflict rule has become latest, keep the newest value')
     .option('--dry-run', 'only count the keys that would be written and deleted')
@@ -215,6 +227,7 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
     keyspace,
     into: flags.into,
     match: flags.match,
+    named: flags.with,
     isKeysOnly: flags.keysOnly,
     mayDropSiblings: flags.dropSiblings,
     isDryRun: flags.dryRun,
@@ -225,16 +238,21 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
   warnings.push(...omittedIndexes);
   for (const warning of omittedIndexes) warn(warning);
   const { number: backup, snapshotAt } = manifest;
-  const { untouched } = plan;
+  const { unasked, untouched } = plan;
   const { dryRun, json, keysOnly, match } = flags;
   const hasWritten = results.keyspaces.some(({ written }) => written > 0);
-  if (match !== undefined && !hasWritten && !(await hasAnySelectedKey(plan))) {
+  const lacksKeys = manifest.keyspaces.some(({ keys, name }) => {
+    return keys > 0 && unasked.keyspaces?.includes(name);
+  });
+  if (match !== undefined && !hasWritten && !lacksKeys && !(await hasAnySelectedKey(plan))) {
     const pattern = JSON.stringify(match);
     const warning = `no key of backup ${backup} matches ${pattern}. ${ADVICE_ON_MATCH}`;
     warnings.push(warning);
     warn(warning);
   }
-  if (json) printJson({ backup, snapshotAt, dryRun, ...results, untouched, warnings });
+  if (json) printJson({ backup, snapshotAt, dryRun, ...results, unasked, untouched, warnings });
+  for (const line of describeUnasked(unasked)) printNote(line);
+  if (lacksKeys) process.exitCode = EXIT.partial;
   for (const name of untouched) warn(`keyspace ${name} is not in the backup, and keeps its keys`);
   if (manifest.definitions === undefined && !keysOnly && match === undefined) printNote(KEYS_ONLY);
   reportWithheld(results.keyspaces);
