@@ -3,7 +3,6 @@
 // does not grant, was revoked since. The state, the passwords, the keys, the channels, the
 // keyspaces, the commands and the selectors are merged separately.
 
-import { isDeepStrictEqual } from 'node:util';
 import { DEFAULT_USER, type KeyPattern, type Selector, type User } from './user.ts';
 
 export interface Versions<T> {
@@ -72,11 +71,11 @@ function mergeGrants<Item>(
 /** An unchanged list gives way to the record, which may have replaced the revoked items. */
 function mergeLists<Item>(
   { before, line, record }: Versions<readonly Item[]>,
-  covers: (wider: Item, item: Item) => boolean = isDeepStrictEqual,
+  covers: (wider: Item, item: Item) => boolean = isEqual,
 ): readonly Item[] {
   const grants = (list: readonly Item[], item: Item) => list.some((each) => covers(each, item));
   const kept = line.filter((item) => grants(record, item) || !grants(before, item));
-  return kept.length < line.length && isDeepStrictEqual(line, before) ? record : kept;
+  return kept.length < line.length && isEqual(line, before) ? record : kept;
 }
 
 /** Later rules win, so the denials that must last go to the end. */
@@ -94,7 +93,12 @@ function mergeCommands({ before, line, record }: Versions<Commands>): Commands {
     return isDenial(rule) && !before.rules.includes(rule) && !line.rules.includes(rule);
   });
   if (denials.length === 0 && !line.rules.some(isRevoked)) return line;
-  if (isDeepStrictEqual(line, before)) return record;
+  if (isEqual(line, before)) return record;
   const kept = line.rules.filter((rule) => !isRevoked(rule));
   return { allowsAll: line.allowsAll, rules: [...kept, ...denials] };
+}
+
+/** All versions come from one parser, so their fields have the same order. */
+function isEqual<T>(one: T, other: T): boolean {
+  return JSON.stringify(one) === JSON.stringify(other);
 }
