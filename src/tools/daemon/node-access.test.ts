@@ -292,7 +292,7 @@ test('a node warns of the hidden characters of its password, but not of others',
   );
 });
 
-test('ACL LOAD undoes a grant of ACL SETUSER, and changes nothing if the file is wrong', async (t) => {
+test('ACL LOAD undoes a grant, and changes nothing if the file is wrong', async (t) => {
   const cluster = new Cluster(t);
   const n1 = await cluster.start('n1', `user app on ${hashed('one')}`);
   await n1.setUser('app', [hashed('two')]);

@@ -177,7 +177,7 @@ export async function createAccessControl(
 
 /**
  * Each node salts the passwords of its files by itself. Returns the users whose records lack one of
- * their hashes, as `readAgain` gives them: with the record's hash wherever the password is the same.
+ * their hashes, as `readAgain` gives them: with the record's hash for the same password.
  */
 async function rehashRecordedUsers(
   users: readonly User[],

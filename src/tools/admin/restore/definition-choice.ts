@@ -18,7 +18,7 @@ const KINDS = ['users', 'functions', 'indexes', 'keyspaces', 'settings'] as cons
 
 export type DefinitionKind = (typeof KINDS)[number];
 
-/** The names of the definitions that were not asked for, and that the cluster lacks or has changed. */
+/** The names of the definitions that were not asked for, and differ in the cluster. */
 export type UnaskedDefinitions = Partial<Record<DefinitionKind, readonly string[]>>;
 
 /** See RestoreRequest. */
@@ -100,10 +100,11 @@ function listDifferences(saved: Definitions, others: readonly Definitions[]): Un
 export function describeUnasked(unasked: UnaskedDefinitions): string[] {
   const kinds = KINDS.filter((kind) => unasked[kind] !== undefined);
   if (kinds.length === 0) return [];
+  const options = `--missing --with ${kinds.join(',')}`;
   return [
     'These definitions are left out, because they may have been deleted or changed on purpose:',
     ...kinds.map((kind) => `  ${kind}: ${printable(unasked[kind]?.join(', ') ?? '')}`),
-    `To restore the deleted definitions, run the command with --missing --with ${kinds.join(',')}. ` +
+    `To restore the deleted definitions, run the command with ${options}. ` +
       'With --replace instead of --missing, it also reverts the changed definitions and all keys.',
   ];
 }
