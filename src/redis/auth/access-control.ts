@@ -305,7 +305,7 @@ export class AccessControl {
 
   /**
    * Throws BAD_OPTION if the rules of a user would pass from this keyspace to its successor. A line
-   * of the ACL file counts although a command has overridden it, because ACL LOAD applies it again.
+   * of the ACL file counts although a command has overridden it, because it may be applied again.
    */
   refuseDrop(keyspace: NamedKeyspace): void {
     const configured = this.#settings.users;

@@ -127,7 +127,7 @@ test('a keyspace is not dropped while a rule names it', async () => {
   await run('n1', 'ACL SETUSER ann reset db=2,200 +select|200 &__keyevent@200__:* &__key*');
   doesNotThrow(check);
 
-  // ACL LOAD would bring back a user that only a command has deleted.
+  // A line of the file could bring back a user that only a command has deleted.
   access.adopt([parseUserRules('bob', 'db=20')]);
   equal(await run('n1', 'ACL DELUSER bob'), '1');
   throws(check, /bob \(db=20 in the acl-file\)/);
@@ -173,4 +173,17 @@ test('a node that has missed the deletion of a user ends its logins', async () =
   await run('n1', 'ACL SETUSER eve ~c');
   await untilAllKnow();
   equal(await run(successor, 'GET c'), 'null');
+});
+
+test('a node that has missed the removal of a user from the ACL file ends its logins', async () => {
+  const users = ['default', 'joe'].map((name) => parseUserRules(name, 'on nopass ~* &* +@all'));
+  for (const name of cluster.names) serverOf(name).access.adopt(users);
+  const former = await scenario.connect('n3', 'AUTH joe any');
+  await cutOff('n3');
+  // The file of a simulated node is empty.
+  await world.settle(serverOf('n1').access.reload());
+  await run('n1', 'ACL SETUSER joe on nopass ~b +@all');
+  world.network.rejoin('n3');
+  await untilAllKnow();
+  match(await run(former, 'GET b'), /NOAUTH/);
 });
