@@ -2,7 +2,7 @@
 // disagree, and a restore. cluster/node/control/keyspaces/keyspaces.long.test.ts has the faults
 // during a change.
 
-import { deepEqual, equal, match } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
 import { appendFile, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -131,6 +131,7 @@ test('keyspaces and settings belong to the cluster', async (t) => {
   await t.test('a restore into an empty cluster recreates them', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'kvorum-keyspaces-'));
     t.after(() => rm(directory, { recursive: true }));
+    await send(n1, 'ACL SETUSER locker db=16');
     await run(n1, `backup ${directory}`);
     const [empty] = (await startCluster({ nodes: 1, owner: t })).nodes as [RunningNode];
     match(await run(empty, `restore ${directory}`), /settings: 2 written/);
@@ -146,10 +147,16 @@ test('keyspaces and settings belong to the cluster', async (t) => {
     equal(await send(empty, 'GET was'), 'five');
     equal(await send(empty, 'SELECT 5', 'GET was'), 'one');
     equal(await send(empty, 'SELECT locks', 'GET job'), 'mine');
-    await send(empty, 'ACL SETUSER tenant db=16,30');
+    await send(empty, 'ACL DELUSER locker', 'ACL SETUSER tenant db=16,30');
     match(await run(empty, 'keyspace drop locks --yes', 2), /tenant \(db=16,30\).*ACL DELUSER/s);
     await send(empty, 'ACL SETUSER tenant db=30');
     match(await run(empty, 'keyspace drop locks --yes'), /Dropped keyspace locks with 1 key/);
     match(await run(empty, 'keyspace create next --number 30'), /user tenant \(db=30\) has access/);
+    await until('the number is free', async () => {
+      return (await request(empty, 'POST /v1/keyspaces', { name: 'b', number: 16 })).status === 201;
+    });
+    const again = await run(empty, `restore ${directory} --missing --with users,keyspaces`, 6);
+    match(again, /locker.*db=16 would apply to the keyspace "b" instead of "locks"/);
+    doesNotMatch(await send(empty, 'ACL USERS'), /locker/);
   });
 });

@@ -5,6 +5,7 @@
 import { printable } from '../../../base/byte-text.ts';
 import { messageOf } from '../../../base/errors.ts';
 import { DEFAULT_USER } from '../../../parts/access/user.ts';
+import { parseUserRules, RuleError } from '../../../parts/access/user-rules.ts';
 import { libraryName } from '../../../redis/commands/scripts/library-name.ts';
 import type {
   DefinitionOutcome,
@@ -15,7 +16,11 @@ import type {
 import { nameSavedIndex } from '../backup/backup-directory.ts';
 import type { DefinitionKind } from './definition-choice.ts';
 import type { RestorePlan, RestoreRequest } from './restore-plan.ts';
-import { compareKeyspaces, type KeyspaceDifference } from './saved-keyspaces.ts';
+import {
+  compareKeyspaces,
+  explainOtherKeyspace,
+  type KeyspaceDifference,
+} from './saved-keyspaces.ts';
 
 export interface RestoredDefinitions extends DefinitionOutcomes {
   readonly keyspaces: readonly KeyspaceDifference[];
@@ -39,10 +44,16 @@ export async function restoreDefinitions(
   const { cluster, into, keyspace: only, manifest, match } = request;
   const saved = into === undefined && match === undefined ? manifest.definitions?.keyspaces : [];
   const chosen = (saved ?? []).filter(({ name }) => name === (only?.name ?? name));
-  const keyspaces = compareKeyspaces(chosen, await cluster.keyspaces());
-  const requests = await divideByPolicy(request, wanted);
+  const current = await cluster.keyspaces();
+  const keyspaces = compareKeyspaces(chosen, current);
+  const refused = refuseMisdirected(wanted, {
+    saved: manifest.definitions?.keyspaces ?? [],
+    current,
+  });
+  const others = wanted.users.filter(({ name }) => !refused.some((each) => each.name === name));
+  const requests = await divideByPolicy(request, { ...wanted, users: others });
   if (requests.length === 0) await cluster.endRestore(toEnd);
-  let outcomes: DefinitionOutcomes = { users: [], libraries: [] };
+  let outcomes: DefinitionOutcomes = { users: refused, libraries: [] };
   for (const each of requests) {
     const {
       users,
@@ -61,6 +72,23 @@ export async function restoreDefinitions(
     };
   }
   return { keyspaces, ...outcomes };
+}
+
+/** Refuses the users whose rules name a number that belongs to another keyspace in the cluster. */
+function refuseMisdirected(
+  { users }: Definitions,
+  keyspaces: Parameters<typeof explainOtherKeyspace>[1],
+): DefinitionOutcome[] {
+  return users.flatMap(({ name, rules }): DefinitionOutcome[] => {
+    let why: string | undefined;
+    try {
+      why = explainOtherKeyspace(parseUserRules(name, rules), keyspaces);
+    } catch (error) {
+      if (!(error instanceof RuleError)) throw error;
+      why = error.message;
+    }
+    return why === undefined ? [] : [{ name, result: 'refused', why }];
+  });
 }
 
 /** Returns the requests in their order. Users come last, because they may lock the command out. */

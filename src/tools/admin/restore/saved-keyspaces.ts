@@ -2,7 +2,9 @@
 // TOML tables for a configuration file.
 
 import { stringify } from 'smol-toml';
-import { isPlainDatabase } from '../../../dynamo/protocol/keyspace.ts';
+import { databaseOf, isPlainDatabase } from '../../../dynamo/protocol/keyspace.ts';
+import { findKeyspaceRule } from '../../../parts/access/keyspace-rules.ts';
+import type { User } from '../../../parts/access/user.ts';
 import type { KeyspaceTable } from '../../config/config-schema.ts';
 import { type KeyspaceOptions, optionsOf } from '../../config/keyspace-options.ts';
 import type { ClusterKeyspace } from '../backup/cluster-copies.ts';
@@ -28,6 +30,22 @@ const SEMANTIC_SETTINGS: readonly (keyof KeyspaceTable)[] = [
 /** Returns the `[[keyspaces]]` TOML tables that define these keyspaces. */
 export function printKeyspaces(keyspaces: readonly ClusterKeyspace[]): string {
   return stringify({ keyspaces: keyspaces.filter((each) => !isPlainDatabase(each)).map(toTable) });
+}
+
+/** Returns why a saved user would get access to another keyspace than it had in the backup. */
+export function explainOtherKeyspace(
+  user: User,
+  keyspaces: Readonly<Record<'saved' | 'current', readonly ClusterKeyspace[]>>,
+): string | undefined {
+  for (const keyspace of keyspaces.current) {
+    const number = databaseOf(keyspace);
+    const { name = String(number) } =
+      keyspaces.saved.find((each) => databaseOf(each) === number) ?? {};
+    const rule = findKeyspaceRule(user, { name: String(number), number });
+    if (rule === undefined || name === keyspace.name) continue;
+    return `its rule ${rule} would apply to the keyspace "${keyspace.name}" instead of "${name}"`;
+  }
+  return undefined;
 }
 
 export function compareKeyspaces(
