@@ -75,6 +75,45 @@ test('opposite moves of one key leave it in exactly one database', async () => {
   deepEqual(await findKey(s, 'n1'), [1 - balance, balance]);
 });
 
+test('a MOVE loses no plain SET of its source', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: KEYSPACES });
+  s.world.network.setQuality({ delayMsMin: 5 });
+  const outcomes = new Set<string>();
+  for (let delayMs = 0; delayMs < 90; delayMs += 10) {
+    const key = `k${delayMs}`;
+    await s.send('n1', 'SET', key, 'old');
+    const moving = s.cluster.connect('n2').send('MOVE', key, 1);
+    await s.world.runFor(delayMs);
+    equal(await s.send('n3', 'SET', key, 'new'), 'OK');
+    equal(await s.world.settle(moving), 1);
+    const read = ['GET', key];
+    outcomes.add(`${await s.send('n1', ...read)} ${await s.sendAll('n1', [['SELECT', 1], read])}`);
+  }
+  deepEqual(outcomes, new Set(['null new', 'new old']));
+});
+
+test('moves of different keys do not wait for each other', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: KEYSPACES });
+  const keys = Array.from({ length: 22 }, (_, index) => `k${index}`);
+  await s.sendAll(
+    'n1',
+    keys.map((key) => ['RPUSH', key, 'job']),
+  );
+  const delayMs = 20;
+  s.world.network.setQuality({ delayMsMin: delayMs, delayMsMean: 0 });
+  const countMessageDelays = async (moved: readonly string[]) => {
+    const startMs = s.world.nowMs;
+    const moves = moved.map((key) => s.cluster.connect('n2').send('MOVE', key, 1));
+    deepEqual(new Set(await s.world.settle(Promise.all(moves))), new Set([1]));
+    return Math.round((s.world.nowMs - startMs) / delayMs);
+  };
+  // The first move elects the leader of the target.
+  await countMessageDelays(keys.splice(0, 1));
+  const alone = await countMessageDelays(keys.splice(0, 1));
+  const together = await countMessageDelays(keys);
+  ok(together <= 2 * alone, `${together} message delays, against ${alone} for a single move`);
+});
+
 test('a MOVE loses nothing if a node dies, and leaves both keys only if it says so', async () => {
   const replies = new Set<string>();
   for (let delayMs = 0; delayMs < 24; delayMs += 2) {

@@ -7,7 +7,8 @@
 //    the same key. These batches wait briefly. On a busy node with many clients, the window first
 //    tries once more in the first queue.
 //
-// If the key stays locked, the window gets a batch for which no wave waits.
+// If the key stays locked, the window gets a batch for which no wave waits. So does a transaction
+// that waits for other requests while it runs, such as MOVE.
 //
 // A leader does not wait for all coordinators, although their steps would then share more batches.
 // Where round trips limit the rate, that wait costs more than it saves.
@@ -76,6 +77,10 @@ export class Coordination {
   /** Takes over proposals of one client queue and one keyspace. */
   add(proposals: readonly Proposal[]): void {
     const first = proposals[0] as Proposal;
+    if (first.request.needsCoordination) {
+      void this.#execute([{ proposals }], { lockWait: 'until-free' });
+      return;
+    }
     if (first.isLarge) {
       this.#waitingLarge.push(first);
       if (this.#runningLargeCount < RUNNING_MAX) void this.#serveLarge();

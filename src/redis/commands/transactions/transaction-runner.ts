@@ -206,7 +206,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     }
     // The client's node has already checked and recorded this call.
     const command = message.command ?? commandOf(this.environment, args);
-    this.#isAlone = hasIndependentWrites(command, args);
+    this.#isAlone = message.lockedRun === undefined && hasIndependentWrites(command, args);
     if (script === undefined && isScript(command)) this.#compareLibraries();
     const call = this.callOf(command, args);
     if (script?.script.runsAcrossGroups && !this.isIncomplete) script.script.runsAcrossGroups--;
