@@ -2,6 +2,7 @@
 // through any node. No transaction changes the total, the number of accounts or the set of tokens.
 // So each query has one right reply, unless it sees a part of a transaction.
 
+import { PARALLEL_BYTES_MAX } from '../../src/log/leader/cross-group/batch-commit.ts';
 import type { Value, Word } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 import type { SimRandom } from '../world/sim-random.ts';
@@ -17,6 +18,8 @@ const BALANCE = 100;
 /** Every other account needs pages. */
 const PADDINGS = ['', '.'.repeat(3_000)];
 const VECTOR = Buffer.from(new Float32Array([1, 2]).buffer);
+/** A transaction with such a value does not commit in parallel, but in its home group. */
+const FILLER = { chance: 0.08, value: '.'.repeat(PARALLEL_BYTES_MAX) };
 const WRITER_COUNT = 3;
 const READER_COUNT = 2;
 
@@ -139,7 +142,8 @@ export class QueriedTransfersWorkload implements Workload {
     switch (random.pick(['transfer', 'transfer', 'script', 'rename', 'JSON'] as const)) {
       case 'transfer': {
         const credits = [credit(first, -2 * amount), credit(second, amount), credit(third, amount)];
-        return [['MULTI'], ...credits.flat(), ['EXEC']];
+        const filling = random.chance(FILLER.chance) ? [['SET', 'filler', FILLER.value]] : [];
+        return [['MULTI'], ...credits.flat(), ...filling, ['EXEC']];
       }
       case 'script':
         return [['EVAL', SWAP_TOKENS, 2, `account:${first}`, `account:${second}`]];

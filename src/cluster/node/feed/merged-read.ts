@@ -8,6 +8,7 @@ import { decodeObject } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT, isBehind } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import { mergeCopies } from '../../../dynamo/protocol/keyspace.ts';
 import type { FeedRequest, ReplicaState } from '../../../dynamo/protocol/messages/feed-messages.ts';
 import type { ChangedKey } from './change-listing.ts';
@@ -62,6 +63,13 @@ export async function readMerged(
 /** Whether a majority of the key's replicas has sent copies that lack no acknowledged write. */
 export function hasCompleteMajority(participants: Participants, read: KeyRead): boolean {
   return participants.hasMajority(read.changed.slot, (member) => isComplete(read, member));
+}
+
+/** Like hasCompleteMajority(), but the other side of a migration does not count. */
+export function hasCompletePrimaries({ context, scope }: Participants, read: KeyRead): boolean {
+  const { slot } = read.changed;
+  const primaries = context.view.primaries(context.view.keyspace(scope.keyspace, slot), slot);
+  return primaries.filter((member) => isComplete(read, member)).length >= majority(primaries.length);
 }
 
 function isComplete({ copies }: KeyRead, member: MemberIndex): boolean {

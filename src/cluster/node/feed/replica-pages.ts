@@ -20,7 +20,7 @@ import { pagesOfHead } from '../../../parts/datatypes/head.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 import type { ChangedKey } from './change-listing.ts';
-import { hasCompleteMajority, type KeyRead, type ReadOptions, readMerged } from './merged-read.ts';
+import { hasCompleteMajority, hasCompletePrimaries, type KeyRead, type ReadOptions, readMerged } from './merged-read.ts';
 import type { Participants } from './participants.ts';
 
 /** This many pages of the usual size fill one reply. */
@@ -85,7 +85,9 @@ function findPageOf(participants: Participants, head: Sibling, read: KeyRead): B
   // A page from outside the log was loaded with the first head of its collection.
   const isLater =
     page.dot.actor === LOG && (head.dot.actor !== LOG || page.dot.counter > head.dot.counter);
-  return isLater || !hasCompleteMajority(participants, read) ? undefined : bytesOfPage(read.merged);
+  // The primaries have all writes of a cut, even while the new replicas of their slot are filled.
+  const isComplete = participants.cut === undefined ? hasCompleteMajority : hasCompletePrimaries;
+  return isLater || !isComplete(participants, read) ? undefined : bytesOfPage(read.merged);
 }
 
 /** Leaves the heads that may have outlived a flush to the leader (pages/flushed-heads.ts). */
