@@ -8,6 +8,7 @@ const ACTIVE_ACTIVE_RUN = [
   'sim/active-active/active-active-run.long.test.ts',
   'data centers serve and merge their writes under faults, seed …',
 ] as const;
+const READABLE_WRITES = 'sim/tests/redis/services/pubsub/readable-writes.long.test.ts';
 const CONFLICT_TABLE = [
   'sim/tests/dynamo/crdt/conflict-table.long.test.ts',
   'each conflict leaves what the table of the manual says',
@@ -27,6 +28,13 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'sim/tests/redis/services/pubsub/lost-messages.long.test.ts',
       'a subscriber gets no message after one that has died with its node',
     ],
+  ],
+  'A notice does not overtake its write': [
+    [READABLE_WRITES, '…: a message follows the writes of other nodes on a busy link'],
+    [READABLE_WRITES, '…: an event follows its write after a cut'],
+    [READABLE_WRITES, 'a message follows the writes of a node that … with their hints'],
+    [READABLE_WRITES, 'the invalidation of TRACKING ON … follows its write on a busy link'],
+    [READABLE_WRITES, 'a line of the feed can be read in the data center of its consumer'],
   ],
   'An acknowledged write is on W disks': [
     ['sim/runs/scenario.test.ts', '… seeds with crashes, partitions and bad disks pass'],

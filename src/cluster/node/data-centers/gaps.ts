@@ -17,7 +17,8 @@ interface Reads {
 }
 
 /** Returns the first time that the gaps of enough members cover, or Infinity. */
-export function findOldestUnreadableMs(gaps: readonly Gap[], { askedCount, down }: Reads): number {
+export function findOldestUnreadableMs(all: readonly Gap[], { askedCount, down }: Reads): number {
+  const gaps = all.filter(({ fromMs }) => fromMs < Number.POSITIVE_INFINITY);
   const unreadable = gaps.filter(({ fromMs: timeMs }) => {
     const covering = gaps.filter(({ fromMs, toMs }) => fromMs <= timeMs && timeMs <= toMs);
     const lacking = new Set(covering.map(({ member }) => member));

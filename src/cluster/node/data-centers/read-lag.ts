@@ -18,6 +18,7 @@
 import { type Clock, sleep } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { findLocalRead } from '../../../dynamo/protocol/quorum-requirement.ts';
+import type { WantedComparison } from '../../../dynamo/replication/repair/anti-entropy.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Replication } from '../../../dynamo/replication/replication.ts';
 import type { FollowerLags } from '../../../log/leader/log/follower-lags.ts';
@@ -28,8 +29,10 @@ import { findOldestUnreadableMs, type Gap } from './gaps.ts';
 import { MEASURE_READ_LAG, type ReadLagReport, type ReadLagRequest } from './read-lag-call.ts';
 import { REPORTED_LAG_MS_MIN } from './reported-lags.ts';
 
-/** The times of hints and of dropped entries are estimates, which are late by less than this. */
+/** The time of a missed write is derived from its deadline, and is late by less than this. */
 const ESTIMATE_MS = 1_000;
+/** A longer read lag means that many writes are under way, which a repair would send again. */
+const BACKLOG_MS = 3_000;
 const STOP_POLL_MS = 10;
 const ALWAYS = Number.NEGATIVE_INFINITY;
 const ONGOING = Number.POSITIVE_INFINITY;
@@ -105,24 +108,37 @@ export class ReadLag {
     this.tick();
     followerLags.tick(nowMs);
     const members = map.listMembersIn(dataCenter);
-    const toRepair = members.flatMap((member) => [
-      ...this.#listDroppedGaps(member),
-      ...(isLogOnly ? [] : this.#listInterruptionGaps(member)),
-    ]);
+    const dropped = members.flatMap((member) => this.#listDroppedGaps(member));
+    const interrupted = isLogOnly
+      ? []
+      : members.flatMap((member) => this.#listInterruptionGaps(member));
     const underWay = members.flatMap((member) => [
       { member, fromMs: followerLags.findCompleteMs(member), toMs: ONGOING },
       ...(isLogOnly ? [] : this.#listWriteGaps(member)),
     ]);
     const excused = new Set(members.filter((member) => down.includes(map.nodeNumber(member))));
-    const oldestMs = this.#findOldestMs(dataCenter, [...toRepair, ...underWay], excused);
-    for (const { fromMs, member, toMs } of toRepair) {
-      if (fromMs <= oldestMs && oldestMs <= toMs) node.replication.repairs.compareSoon(member);
-    }
+    const knownMs = this.#findOldestMs(dataCenter, [...dropped, ...underWay], excused);
+    const oldestMs = this.#findOldestMs(
+      dataCenter,
+      [...dropped, ...underWay, ...interrupted],
+      excused,
+    );
+    this.#requestRepairs(dropped, oldestMs, { takesTurn: true });
+    // Unless this node has a backlog too, a crash has probably left few differences or none.
+    this.#requestRepairs(interrupted, oldestMs, { takesTurn: nowMs - knownMs >= BACKLOG_MS });
     const neighbours = this.#listNeighbours().filter((member) => this.#isDown(member));
     return {
       lagMs: oldestMs === ALWAYS ? undefined : Math.max(0, Math.ceil(nowMs - oldestMs)),
       down: neighbours.map((member) => map.nodeNumber(member)),
     };
+  }
+
+  /** Asks anti-entropy to close the gaps that cover the oldest unreadable write. */
+  #requestRepairs(gaps: readonly Gap[], oldestMs: number, wanted: WantedComparison): void {
+    const { repairs } = this.#dependencies.node.replication;
+    for (const { fromMs, member, toMs } of gaps) {
+      if (fromMs <= oldestMs && oldestMs <= toMs) repairs.compareSoon(member, wanted);
+    }
   }
 
   #findOldestMs(dataCenter: string, gaps: readonly Gap[], down: ReadonlySet<MemberIndex>): number {
@@ -151,7 +167,7 @@ export class ReadLag {
     const dropped = context.hints.dropped.get(map.nodeNumber(member));
     if (dropped === undefined) return [];
     const offsetMs = this.#clock.monotonicMs() - this.#clock.wallMs();
-    const fromMs = dropped.sinceMs + offsetMs - ESTIMATE_MS;
+    const fromMs = dropped.earliestMs + offsetMs - ESTIMATE_MS;
     return [{ member, fromMs, toMs: dropped.lastMs + offsetMs + ESTIMATE_MS }];
   }
 

@@ -37,6 +37,11 @@ export interface AntiEntropyOptions extends TransferOptions {
   readonly periodMs: number;
 }
 
+export interface WantedComparison {
+  /** Whether it waits for a turn, because it may find many differences. */
+  readonly takesTurn: boolean;
+}
+
 type TakeTurn = (keyspace: Keyspace) => Promise<boolean>;
 
 /** Interval between checks for a due comparison. */
@@ -78,8 +83,8 @@ export class AntiEntropy implements Progress {
   #wasPaused = false;
   /** The members across a link whose routine comparisons are due, the earliest first. */
   readonly #dueAcrossLink = new Set<MemberIndex>();
-  /** The members across a link that the next pass adds to them. */
-  readonly #wantedAcrossLink = new Set<MemberIndex>();
+  /** The members across a link that the next pass compares, although they are not due. */
+  readonly #wanted = new Map<MemberIndex, WantedComparison>();
   #hasTurn = false;
   #wasTurnRefused = false;
   #slotsCompared = 0;
@@ -132,8 +137,8 @@ export class AntiEntropy implements Progress {
   }
 
   /** Compares with a member of another data center in the next pass, even if that is not due. */
-  compareSoon(member: MemberIndex): void {
-    this.#wantedAcrossLink.add(member);
+  compareSoon(member: MemberIndex, wanted: WantedComparison): void {
+    this.#wanted.set(member, wanted);
   }
 
   /** Whether a migration or a rebuild waits for disk space on this node. */
@@ -175,9 +180,11 @@ export class AntiEntropy implements Progress {
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
       if (member === view.self || !view.isAlive(member)) continue;
       const isHandover = comparison.handOver.needsMember(member);
-      const isNeeded = isHandover || rebuild.needsMember(member);
+      const wanted = this.#wanted.get(member);
+      this.#wanted.delete(member);
+      const isNeeded = isHandover || rebuild.needsMember(member) || wanted?.takesTurn === false;
       if (!isNeeded && isAcrossLink(view, member)) {
-        if (this.#wantedAcrossLink.delete(member) || isDue) this.#dueAcrossLink.add(member);
+        if (isDue || wanted !== undefined) this.#dueAcrossLink.add(member);
         continue;
       }
       if (!isDue && !isNeeded && !this.turns.needsMember(member)) continue;

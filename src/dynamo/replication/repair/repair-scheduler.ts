@@ -8,7 +8,12 @@ import { isPlainDatabase } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { TableProgress } from '../transfer/slot-transfer.ts';
 import { TableSender } from '../transfer/table-sender.ts';
-import { AntiEntropy, type AntiEntropyOptions, type SyncState } from './anti-entropy.ts';
+import {
+  AntiEntropy,
+  type AntiEntropyOptions,
+  type SyncState,
+  type WantedComparison,
+} from './anti-entropy.ts';
 import { Comparison, type ComparisonCounters } from './comparison.ts';
 import type { LinkTurns } from './link-turns.ts';
 import { type Repair, Repairs } from './repairs.ts';
@@ -69,8 +74,8 @@ export class RepairScheduler {
   }
 
   /** See AntiEntropy.compareSoon(). */
-  compareSoon(member: MemberIndex): void {
-    this.#antiEntropy.compareSoon(member);
+  compareSoon(member: MemberIndex, wanted: WantedComparison): void {
+    this.#antiEntropy.compareSoon(member, wanted);
   }
 
   /** Call this when all nodes that hold slots have adopted the topology. */

@@ -61,6 +61,8 @@ export interface DroppedHints {
   /** The times of the first and the last such write, in Unix milliseconds. */
   readonly sinceMs: number;
   readonly lastMs: number;
+  /** Like `sinceMs`, but the earliest possible time. It is -Infinity if no bound is known. */
+  readonly earliestMs: number;
 }
 
 export interface HintCounters {
@@ -124,11 +126,16 @@ export class HintStore {
     return this.#dropped;
   }
 
-  /** Records that the target has missed a write of this age, and that no hint says so. */
-  recordDropped(target: number, ageMs = 0): void {
+  /**
+   * Records that the target has missed a write of this age, and that no hint says so. If the age is
+   * an estimate, the write may be as old as `ageMsMax`.
+   */
+  recordDropped(target: number, ageMs = 0, { ageMsMax } = { ageMsMax: ageMs }): void {
     const lastMs = this.#clock.wallMs();
-    const sinceMs = Math.min(lastMs - ageMs, this.#dropped.get(target)?.sinceMs ?? lastMs);
-    this.#dropped.set(target, { sinceMs, lastMs });
+    const known = this.#dropped.get(target);
+    const sinceMs = Math.min(lastMs - ageMs, known?.sinceMs ?? lastMs);
+    const earliestMs = Math.min(lastMs - ageMsMax, known?.earliestMs ?? lastMs);
+    this.#dropped.set(target, { sinceMs, lastMs, earliestMs });
   }
 
   /** Records that the target has all writes of this node from before this Unix time. */

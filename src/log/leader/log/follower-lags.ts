@@ -80,11 +80,13 @@ export class FollowerLags {
         }
         const byMember = this.#samples.getOrInsertComputed(group, () => new Map());
         byMember.set(member, samples.length > SAMPLES_MAX ? thinOut(samples) : samples);
-        const ageMs = nowMs - (samples[0] as Sample).sinceMs;
+        const oldest = samples[0] as Sample;
+        const ageMs = nowMs - oldest.sinceMs;
         // A follower that is down may return to another leader, which knows nothing of this age.
         const isAway = !view.isAlive(member) && ageMs >= requestMs;
         const mustSkip = follower.sent < raft.log.base;
-        if (isAway || mustSkip) hints.recordDropped(view.nodeNumber(member), ageMs);
+        if (!isAway && !mustSkip) continue;
+        hints.recordDropped(view.nodeNumber(member), ageMs, { ageMsMax: nowMs - oldest.afterMs });
       }
     }
   }

@@ -18,8 +18,11 @@ import { addTopic, NO_TOPICS, type Topics, topicOfMessage } from './topics.ts';
 
 /** Beyond this size, the older half of the largest queue is dropped. */
 export const HELD_BYTES_MAX = 32 * 1024 * 1024;
-/** The pause between two inquiries is this share of the time that the oldest message has waited. */
-const INQUIRY = { share: 1 / 8, msMin: 20, msMax: 500 };
+/**
+ * The pause between two inquiries is this share of the time that the oldest message has waited. Its
+ * minimum grows with the cluster, so that a node answers no more inquiries in a larger cluster.
+ */
+const INQUIRY = { share: 1 / 8, msMinPerNode: 4, msMax: 500 };
 /** How long a held publication delays the later publications of its keys. */
 const PREDECESSOR_WAIT_MS = 5_000;
 const PREDECESSOR_POLL_MS = 5;
@@ -112,11 +115,7 @@ export class HeldPublications {
 
   /** Drops all publications, because this node has no subscribers. */
   clear(): void {
-    for (const queue of this.#queues.values()) {
-      queue.timer?.cancel();
-      queue.timer = undefined;
-      this.#take(queue, queue.held.length);
-    }
+    for (const queue of this.#queues.values()) this.#take(queue, queue.held.length);
   }
 
   async #awaitPredecessors({ keyId, rank }: KeyRank): Promise<boolean> {
@@ -165,7 +164,8 @@ export class HeldPublications {
     if (oldest === undefined) return;
     queue.writes.refresh();
     const pauseMs = INQUIRY.share * (this.#clock.monotonicMs() - oldest.arrivedMs);
-    const boundedMs = Math.min(Math.max(pauseMs, INQUIRY.msMin), INQUIRY.msMax);
+    const msMin = INQUIRY.msMinPerNode * this.#dependencies.servers.others.length;
+    const boundedMs = Math.max(Math.min(pauseMs, INQUIRY.msMax), msMin);
     queue.timer = this.#clock.after(boundedMs, () => this.#inquire(queue));
   }
 
@@ -194,6 +194,10 @@ export class HeldPublications {
 
   /** Removes the oldest publications of a queue. */
   #take(queue: Queue, count: number): Publication[] {
+    if (count === queue.held.length) {
+      queue.timer?.cancel();
+      queue.timer = undefined;
+    }
     return queue.held.splice(0, count).map((held) => {
       this.#account(queue, held, -1);
       for (const { keyId } of held.publication.ranks) {
