@@ -85,8 +85,8 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a start keeps the incarnation of the last one',
     file: 'src/parts/storage/open-engine.ts',
-    text: 'return maybeRenewIdentity(host, before, before.incarnation);',
-    becomes: 'return Promise.resolve({ ...before, closedAt: undefined });',
+    text: 'await maybeRenewIdentity(host, before, before.incarnation)',
+    becomes: '{ ...before, closedAt: undefined }',
   },
   {
     name: 'a merge loses what the other side of a split has counted',

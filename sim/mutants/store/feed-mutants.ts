@@ -6,7 +6,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'the feed emits a state that no majority has',
     file: 'src/cluster/node/feed/monotonic-read.ts',
-    text: 'reads.filter((read) => !isOnMajority(participants, read))',
+    text: 'reads.filter((read) => !isStable(read))',
     becomes: 'reads.slice(0, 0)',
   },
   {

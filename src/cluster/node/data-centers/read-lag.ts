@@ -18,13 +18,11 @@
 import { type Clock, sleep } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { findLocalRead } from '../../../dynamo/protocol/quorum-requirement.ts';
-import type { WantedComparison } from '../../../dynamo/replication/repair/anti-entropy.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Replication } from '../../../dynamo/replication/replication.ts';
 import type { FollowerLags } from '../../../log/leader/log/follower-lags.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ServerLink } from '../server-link.ts';
-import type { RemotePeers } from '../transport/remote-peers.ts';
 import { findOldestUnreadableMs, type Gap } from './gaps.ts';
 import { MEASURE_READ_LAG, type ReadLagReport, type ReadLagRequest } from './read-lag-call.ts';
 import { REPORTED_LAG_MS_MIN } from './reported-lags.ts';
@@ -40,7 +38,7 @@ const ONGOING = Number.POSITIVE_INFINITY;
 export interface ReadLagDependencies {
   readonly map: ClusterMap;
   readonly context: Pick<ReplicationContext, 'clock' | 'engine' | 'hints'>;
-  readonly peers: Pick<RemotePeers, 'findOldestWriteMs'>;
+  readonly peers: { findOldestWriteMs(member: MemberIndex): number };
   readonly node: {
     readonly log: { readonly followerLags: FollowerLags };
     readonly replication: Pick<Replication, 'deliverableHints' | 'repairs'>;
@@ -134,7 +132,7 @@ export class ReadLag {
   }
 
   /** Asks anti-entropy to close the gaps that cover the oldest unreadable write. */
-  #requestRepairs(gaps: readonly Gap[], oldestMs: number, wanted: WantedComparison): void {
+  #requestRepairs(gaps: readonly Gap[], oldestMs: number, wanted: { takesTurn: boolean }): void {
     const { repairs } = this.#dependencies.node.replication;
     for (const { fromMs, member, toMs } of gaps) {
       if (fromMs <= oldestMs && oldestMs <= toMs) repairs.compareSoon(member, wanted);

@@ -49,7 +49,7 @@ function isOnMajority(participants: Participants, { changed, current }: KeyRead)
   return participants.hasMajority(changed.slot, (member) => current.has(member));
 }
 
-/** Whether too few replicas here lack the state to answer a read, or only replicas that are down. */
+/** Whether each read here finds the state, or only replicas that are down lack it. */
 function isReadableHere(participants: Participants, read: KeyRead, askedCount: number): boolean {
   const { context, members } = participants;
   const stale = read.replicas.filter((each) => !context.map.isFar(each) && !read.current.has(each));
