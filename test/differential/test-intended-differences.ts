@@ -1,5 +1,5 @@
 // The only differences that the comparisons allow between a cluster and the reference servers.
-// differences.test.ts runs their examples, and compares them with docs/reference/redis.md.
+// differences.long.test.ts runs their examples, and compares them with docs/reference/redis.md.
 
 import { PARTITIONED_SHAPES, SHAPE, type Shape } from '../support/shapes/shaped-cluster.ts';
 import type { Words } from './test-wire-client.ts';
