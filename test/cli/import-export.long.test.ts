@@ -208,7 +208,7 @@ for (const tool of SOURCE_TOOLS) {
         ok(Object.keys(await listTarget()).every((name) => name.startsWith('3:')));
       }
       const same = tool === 'valkey9' ? { same: CLUSTER_KEYS } : {};
-      deepEqual(await runImport([low.url]), {
+      deepEqual(await runImport([low.url, '--missing']), {
         code: 0,
         written: CLUSTER_KEYS,
         functions: 1,
@@ -444,6 +444,14 @@ describe('an export', () => {
     equal(String(await connection.send('GET', 'text')), 'newer');
     await runImport([path('keys.jsonl'), '--overwrite']);
     equal(String(await connection.send('GET', 'text')), 'Grüße');
+  });
+
+  it('brings back a deleted key only with --missing', async () => {
+    await connection.send('DEL', 'text');
+    const { code, stderr } = await kvorum('import', path('keys.jsonl'));
+    match(stderr, /lacks the key text, which a client may have deleted.*--missing/s);
+    deepEqual([code, await connection.send('GET', 'text')], [2, null]);
+    deepEqual(await runImport([path('keys.jsonl'), '--missing']), { code: 0, written: 1, same: 2 });
   });
 
   it("is rejected with the invalid line's number before anything is written", async () => {

@@ -40,7 +40,10 @@ test('an import of an export brings back the indexes, and replaces none silently
   equal(String(await redis.send(...query)), '1,bike:1');
   equal((await run('import', file, '--check')).code, 0);
 
+  await send('FT.ALIASDEL shop');
+  match((await run('import', file)).stderr, /lacks the alias shop.*--missing/s);
   await send('FT.DROPINDEX bikes');
+  match((await run('import', file)).stderr, /lacks the index bikes.*--missing/s);
   await send('FT.CREATE bikes SCHEMA other TAG');
   await send('FT.ALIASADD own bikes');
   const second = await run('import', file);

@@ -18,6 +18,7 @@ import { ImportTarget } from '../../admin/import/target/import-target.ts';
 import { KeyImport } from '../../admin/import/target/key-import.ts';
 import { KeyspaceLoads } from '../../admin/import/target/keyspace-loads.ts';
 import { writeLibraries } from '../../admin/import/target/library-writer.ts';
+import { refuseRepeatedImport } from '../../admin/import/target/repeated-import.ts';
 import { findSurplusKeys, type Surplus } from '../../admin/import/target/surplus-keys.ts';
 import { writeIndexes } from '../../admin/import/target/target-indexes.ts';
 import { formatInteger, Progress } from '../../admin/progress.ts';
@@ -49,16 +50,18 @@ Keeping a Redis server or a second cluster up to date:
   $ kvorum export --follow --resume-from back.cursor |
       kvorum import --follow --cursor back.cursor --mirror --url redis://10.0.0.5:6379
 
-By default, existing keys are not changed, so an import can be stopped and repeated.
-Each run writes all keys that the target lacks, also those that clients have deleted.
+By default, existing keys are not changed. If the target has some keys of the source and lacks
+others, clients may have deleted them, so the import needs --missing to write them.
 Exit code 0 means that everything arrived, and ${EXIT.partial} that the output names what did not.
 Databases of Redis become the keyspaces with their numbers: kvorum keyspace list.
 KVORUM_URL is the default for --url.`;
 
 const ADVICE_ON_REPEATING =
-  'Repeat the command to continue. That also brings back the keys that clients delete until then.';
+  'To continue, repeat the command with --missing. That also brings back the keys that clients ' +
+  'delete until then.';
 
 interface ImportFlags extends FollowFlags, SourceFlags {
+  readonly missing?: boolean;
   readonly overwrite?: boolean;
   readonly skipUnsupported?: boolean;
   readonly dryRun?: boolean;
@@ -90,11 +93,12 @@ export function defineImport(command: Command): void {
   const follow = new Option('--follow', 'keep applying the changes of the source');
   const cutover = new Option('--cutover', 'wait until --follow has applied everything, and end it');
   const check = new Option('--check', 'compare types, values and expiries, and write nothing');
-  const ofSingleImport = ['overwrite', 'skipUnsupported', 'dryRun'];
+  const ofSingleImport = ['missing', 'overwrite', 'skipUnsupported', 'dryRun'];
   const append = (url: string, earlier: readonly string[] = []) => [...earlier, url];
   addKeyOptions(command, '30s')
     .argument('[source]', source, '-')
-    .option('--overwrite', 'replace the values of existing keys')
+    .option('--missing', 'write what the target lacks, even if clients may have deleted it')
+    .option('--overwrite', 'also replace existing keys, function libraries and indexes')
     .option('--mirror', 'overwrite, and delete the other keys of the keyspaces written to')
     .option(
       '--skip-unsupported',
@@ -102,7 +106,7 @@ export function defineImport(command: Command): void {
     )
     .option('--dry-run', 'read everything and write nothing')
     .option('--report <file>', 'write the outcome for each key to a file, as JSON lines')
-    .addOption(follow.conflicts(['overwrite', 'dryRun', 'report']))
+    .addOption(follow.conflicts(['missing', 'overwrite', 'dryRun', 'report']))
     .option('--cursor <file>', 'save how much of a followed export is applied')
     .addOption(cutover.conflicts([...ofSingleImport, 'report', 'mirror', 'follow']))
     .addOption(check.conflicts([...ofSingleImport, 'mirror', 'follow', 'cutover']))
@@ -179,6 +183,7 @@ async function importOnce(from: string, server: LiveSource | undefined, flags: I
       content.omissions.add('truncated command or transaction', content.truncatedTail);
     }
     const job = { content, target, loads, plan, indexes, flags, overwrites };
+    if (!overwrites && flags.missing !== true) await refuseRepeatedImport(job);
     if (flags.dryRun !== true) return await write(job);
     const surplus = await compare(job);
     printDryRun({ content, plan, surplus, isMirror, isJson: flags.json === true }, indexes);

@@ -4,7 +4,7 @@ import { badOption, hasCode } from '../../../../base/errors.ts';
 import { isMovable, type PlacedIndex } from '../../entries/moved-index.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import type { KeyspaceLoads } from '../target/keyspace-loads.ts';
-import { writeLibraries } from '../target/library-writer.ts';
+import { readLibrary, writeLibraries } from '../target/library-writer.ts';
 import { describeOutcome, TargetIndexes, writeIndexes } from '../target/target-indexes.ts';
 import type { BatchWriter } from './batch-writer.ts';
 import type { ExpirySchedule } from './expiry-schedule.ts';
@@ -31,6 +31,13 @@ export async function copyLibraries({ target, claims, content }: Copy): Promise<
     const words = ['HSET', FENCE_KEY, 'libraries', [...claims.libraries].join(' ')];
     for (const keyspace of target.keyspaces) await target.commit(keyspace, [words]);
   };
+  for (const [name, code] of claims.isMirror ? [] : libraries) {
+    if (claims.libraries.has(name)) continue;
+    const existing = await target.retry(() => readLibrary(target.clients, name));
+    if (existing === undefined || existing.equals(code)) continue;
+    const fix = 'Delete it with FUNCTION DELETE, or add --mirror to replace it.';
+    throw badOption(`the cluster has another function library with the name ${name}`, fix);
+  }
   for (const name of libraries.keys()) claims.libraries.add(name);
   await recordNames();
   for (const name of claims.libraries) {

@@ -283,6 +283,15 @@ test('a new snapshot deletes keys and libraries, but never everything', VALKEY, 
   equal(await copy.send('DBSIZE'), 0);
 });
 
+test('a library of another application is not replaced', VALKEY, async (t) => {
+  const { source, copy, start } = await setUp(t);
+  await source.run('FUNCTION', 'LOAD', LIBRARY);
+  await copy.send('FUNCTION', 'LOAD', 'REPLACE', LIBRARY.replace('7', '8'));
+  await rejects(start(), { message: /another function library/, fix: /--mirror/ });
+  equal(await copy.send('FCALL', 'hi', 0), 8);
+  await copy.send('FUNCTION', 'FLUSH');
+});
+
 test('an importer that has been replaced writes nothing', VALKEY, async (t) => {
   const { copy, target } = await setUp(t);
   const options = { signal: t.signal, onNote: ok };

@@ -42,6 +42,11 @@ export class KeyspaceClaims {
     this.#options = options;
   }
 
+  /** Whether the operator allows the importer to replace what it has not written. */
+  get isMirror(): boolean {
+    return this.#options.isMirror;
+  }
+
   /** Returns undefined for a database that is not followed. */
   keyspaceOf(database: string): string | undefined {
     const { database: only, home } = this.#options;

@@ -114,6 +114,11 @@ export class ImportPlan {
     return this.#destinations.get(keyspace);
   }
 
+  /** Whether reasonToSkip() needs the keys of this source keyspace with their values. */
+  needsValues(keyspace: string): boolean {
+    return this.#activeActive.has(keyspace);
+  }
+
   /** Returns why a key cannot be imported, or undefined if it can. */
   reasonToSkip(found: SourceItem): string | undefined {
     if (isUnsupportedKey(found))

@@ -67,6 +67,12 @@ export class KeyspaceLoads {
     return undefined;
   }
 
+  /** Whether a load has already begun in the keyspace, and has found it empty. */
+  async hasBegunEmpty(keyspace: string): Promise<boolean> {
+    const attempt = await this.#attempts.get(await this.#findAlias(keyspace));
+    return attempt instanceof TableLoad && attempt.wasEmpty;
+  }
+
   /** Ends a load that an earlier import has left. */
   async endEarlier(keyspace: string, time: number): Promise<void> {
     await TableLoad.end(await this.#options.openCluster(), keyspace, time);

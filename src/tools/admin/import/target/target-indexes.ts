@@ -101,6 +101,18 @@ export class TargetIndexes {
     return true;
   }
 
+  /** Names the index, or an alias of it, that write() would create; undefined if there is none. */
+  async describeAbsent(index: FoundIndex): Promise<string | undefined> {
+    if (!isMovable(index)) return undefined;
+    const known = (await this.#readExisting()).get(index.name);
+    if (known === undefined) return `the index ${printable(index.name)}`;
+    if (!isMovable(known) || countAddedFields(known, index) !== 0) return undefined;
+    for (const alias of index.aliases) {
+      if ((await this.#findOwner(alias)) === undefined) return `the alias ${printable(alias)}`;
+    }
+    return undefined;
+  }
+
   /** Drops an index and keeps its documents. Does nothing if the target lacks it. */
   async drop(name: string): Promise<void> {
     if ((await this.#readExisting()).delete(name)) await this.#send('FT.DROPINDEX', name);
