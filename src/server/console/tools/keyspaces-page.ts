@@ -149,7 +149,7 @@ function renderChange({ name, change }: Keyspace): Child {
   );
 }
 
-/** Resolves with a confirmation. A value may be a list, of which the user has edited only a part. */
+/** Resolves with a confirmation. A value may be a list that the user has edited only in part. */
 async function saveSetting(seen: Setting, value: string): Promise<string> {
   if (value === seen.value) return 'Nothing was changed';
   const { settings } = await requestJson<SettingsResponse>('/v1/settings');

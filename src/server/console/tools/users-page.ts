@@ -1,4 +1,4 @@
-// The users of the cluster and their ACL rules. Saving a user sends only the parts that were edited,
+// The users of the cluster and their ACL rules. Saving a user sends only its edited parts,
 // so a page that has been open for a while brings back no password or right.
 
 import { useState } from 'preact/hooks';
