@@ -74,8 +74,10 @@ export class SplitDetector {
     if (this.#heardMs.size === 0) return [];
     const { map } = this.#dependencies;
     const name = map.nameOf(map.self);
-    const others = formatNames([...this.#heardMs.keys()].map(this.#nameOf, this).sort());
-    const halves = `one with ${formatNames(map.machinesOf(map.present))}, and one with ${others}`;
+    const others = [...this.#heardMs.keys()].map(this.#nameOf, this).sort();
+    // A majority that has simply continued still has the other half among its members.
+    const own = map.machinesOf(map.present).filter((machine) => !others.includes(machine));
+    const halves = `one with ${formatNames(own)}, and one with ${formatNames(others)}`;
     const problem = `the cluster has split into halves that accept different writes, ${halves}`;
     return [{ ...describeReported('split-brain', name), problem }];
   }
@@ -108,7 +110,8 @@ export class SplitDetector {
   }
 
   #nameOf(address: Address): string {
-    return this.#listLost().findLast(({ peerAddress }) => peerAddress === address)?.name ?? address;
+    const { members } = this.#dependencies.map;
+    return members.findLast(({ peerAddress }) => peerAddress === address)?.name ?? address;
   }
 
   #send(to: Address, { isQuestion }: Pick<SplitProbe, 'isQuestion'>): void {

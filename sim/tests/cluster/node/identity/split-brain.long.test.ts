@@ -144,6 +144,7 @@ test('a recovery beside a majority that simply continues is a split', async () =
   await COMMANDS.recover(sim, 'n3', MAJORITY);
   sim.world.network.healAll();
   await sim.expectReporting(['n1', 'n2', 'n3']);
+  match(sim.listSplits('n1')[0]?.problem ?? '', /one with n1, n2, and one with n3$/);
   const kinds = sim
     .node('n3')
     .conditions()
