@@ -1,4 +1,5 @@
-// No reader of a text file quotes a secret, also if the file is damaged or meant for another option.
+// No reader of a text file quotes a secret, also if the file is damaged or meant for another
+// option.
 
 import { doesNotMatch, ok } from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,7 +1,7 @@
-// Reads text files in the usual encodings: UTF-8, and UTF-16 with a byte-order mark, with lines that
-// end in LF, CR LF or CR. Files in a legacy code page are refused, because their encoding cannot be
-// known: "Müller" and "Möller" could become the same name. An error names a line, but never quotes
-// it, because it may have a password.
+// Reads text files in the usual encodings: UTF-8, and UTF-16 with a byte-order mark, with lines
+// that end in LF, CR LF or CR. Files in a legacy code page are refused, because their encoding
+// cannot be known: "Müller" and "Möller" could become the same name. An error names a line, but
+// never quotes it, because it may have a password.
 
 import { isUtf8 } from 'node:buffer';
 import { badOption } from '../../base/errors.ts';

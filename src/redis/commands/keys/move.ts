@@ -3,9 +3,9 @@
 //
 //   lock and read the source ─► write the target, if it is absent ─► commit the delete
 //
-// The lock keeps the source as it was copied. A plain SET ignores it, and is ordered after the MOVE.
-// A read can find both keys in between, and both remain if the client's node dies there. To delete
-// the source first would lose it in that case.
+// The lock keeps the source as it was copied. A plain SET ignores it, and is ordered after the
+// MOVE. A read can find both keys in between, and both remain if the client's node dies there. To
+// delete the source first would lose it in that case.
 
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
