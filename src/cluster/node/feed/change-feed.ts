@@ -52,6 +52,12 @@ const TOO_MANY_REQUESTS = new KvorumError(
   'Send one request at a time, and give each reader its own consumer name.',
 );
 
+const CANCELLED = new KvorumError(
+  'NO_ANSWER',
+  'the request has ended before its page was complete',
+  'Repeat it on another node.',
+);
+
 export interface FeedReader extends Selection, Omit<Registration, 'database'> {}
 
 export interface FeedRead extends FeedReader {
@@ -109,9 +115,10 @@ export class ChangeFeed {
     if (own.length >= REQUESTS_PER_CONSUMER_MAX) throw TOO_MANY_REQUESTS;
     this.#running.add(request);
     try {
-      const cursor = yield* request.cursor === undefined
+      const reached = yield* request.cursor === undefined
         ? this.#start(request)
         : this.#resume(request, parseCursor(request.cursor));
+      const cursor = yield* this.#passHiddenKeys(request, reached);
       const isCaughtUp = cursor.pass === undefined && !cursor.awaitsCollections;
       yield { kind: 'cursor', cursor: formatCursor(cursor), isCaughtUp };
     } finally {
@@ -183,6 +190,16 @@ export class ChangeFeed {
     }
   }
 
+  /** Runs steps until the cursor has no key that the consumer may not read. */
+  async *#passHiddenKeys(request: FeedRead, reached: Cursor): AsyncGenerator<StepEvent, Cursor> {
+    for (let cursor = reached; ;) {
+      const key = cursor.pass?.next.after;
+      if (key === undefined || request.mayRead(key)) return cursor;
+      if (request.isCancelled()) throw CANCELLED;
+      ({ cursor } = yield* this.#runStep({ ...request, cursor: formatCursor(cursor) }, cursor));
+    }
+  }
+
   /** Runs a step. Until its first event, a step that has no majority is tried again. */
   async *#runStep(request: FeedRead, cursor: Cursor): AsyncGenerator<StepEvent, StepResult> {
     const { budget, clock, requestMs } = this.#context;
@@ -191,7 +208,7 @@ export class ChangeFeed {
     const isStart = request.cursor === undefined;
     for (let hasEvents = false; ; await sleep(clock, PASS_INTERVAL_MS)) {
       try {
-        const step = await this.#createStep(request, cursor);
+        const step = await this.#createStep({ ...request, showsCursor: true }, cursor);
         if (isStart && request.from === 'now') await step.skipToNow();
         else {
           for await (const event of step.run(isStart)) {

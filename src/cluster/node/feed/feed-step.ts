@@ -12,7 +12,10 @@ import { majority } from '../../../dynamo/protocol/consistency-level.ts';
 import type { DiskState } from '../../../dynamo/protocol/disk-state.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { ChunkValue } from '../../../dynamo/protocol/messages/collection-chunks.ts';
-import type { ListedChanges } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type {
+  ListedChanges,
+  ScanPosition,
+} from '../../../dynamo/protocol/messages/feed-messages.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { mayHaveLostHistory } from '../../topology/disk-histories.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';
@@ -57,6 +60,8 @@ export interface Selection extends ValueSelection, ListedPrefixes {
   readonly patience?: Patience;
   /** Lets a pass of an urgent selection read all its keys at one cut. */
   readonly cuts?: CutFinder;
+  /** Whether a client gets the cursor. */
+  readonly showsCursor?: boolean;
   mayRead(key: Buffer): boolean;
   /**
    * Whether the reader will fail at this value. A step ends before such a changed key, unless that
@@ -118,7 +123,7 @@ export class FeedStep {
     this.#participants.cut = cuts?.cut;
     if (reason !== undefined) yield { kind: 'reset', reason };
     const pass = this.cursor.pass ?? this.#beginPass(listing, reason !== undefined);
-    const { mayRead, isRefused } = this.#selection;
+    const { mayRead, isRefused, showsCursor } = this.#selection;
     const pace = new CollectionPace(this.cursor.paced, this.#beganMs);
     const options = { hasDeletes: !pass.isCopy, isBulk: pass.isCopy, pace };
     const createEvents = () => new KeyEvents(this.#participants, this.#selection, options);
@@ -132,7 +137,8 @@ export class FeedStep {
     yield* emit(createEvents(), due);
 
     const positions = this.#limitPositions(pass.positions);
-    const next = stop === undefined ? listing.next : { slot: stop.slot, after: stop.key };
+    const end = showsCursor ? findVisibleEnd(listing, pass.next, mayRead) : listing.next;
+    const next = stop === undefined ? end : { slot: stop.slot, after: stop.key };
     this.cursor = { ...this.cursor, paced: pace.list() };
     if (next === undefined) return this.#finishPass({ ...pass, positions });
     // Members with later slots would otherwise list the same keys in vain for each step.
@@ -280,6 +286,20 @@ async function* emit(
     count = Math.min(2 * states.length, LISTED_KEYS_MAX);
   }
   return undefined;
+}
+
+/**
+ * Returns the end of a listing. A cursor shows the key of its position, so the end moves back over
+ * the keys that the consumer may not read, unless the pass would then not advance.
+ */
+function findVisibleEnd(
+  { keys, next }: ChangeListing,
+  from: ScanPosition,
+  mayRead: Selection['mayRead'],
+): ScanPosition | undefined {
+  if (next?.after === undefined || mayRead(next.after)) return next;
+  const after = keys.findLast(({ slot, key }) => slot === next.slot && mayRead(key))?.key;
+  return after !== undefined || next.slot > from.slot ? { slot: next.slot, after } : next;
 }
 
 function toChangedKey(key: Buffer): ChangedKey {

@@ -55,6 +55,22 @@ test('a value at which the reader will fail is the first key of its page', async
   deepEqual(pages, [['{a}1'], ['{a}2 refused', '{a}3'], ['{a}4 refused', '{a}5']]);
 });
 
+test('no cursor has the name of a key that the consumer may not read', async () => {
+  const mayRead = (key: Buffer) => !key.includes('secret');
+  const { scenario, world, consumer } = await beginFeed(3, {}, { mayRead });
+  // The hidden keys of a slot fill more than a listing, also after a key of the consumer.
+  const hidden = Array.from({ length: 2_100 }, (_, index) => `{a}2secret${index}`);
+  const own = ['{a}1', '{a}3', '{b}1'];
+  await scenario.send('n1', 'MSET', ...[...hidden, ...own].flatMap((key) => [key, 1]));
+  const known = consumer.lines.length;
+  for (let isCaughtUp = false; !isCaughtUp;) {
+    isCaughtUp = await world.settle(consumer.readPage('n2'));
+    ok(!Buffer.from(consumer.cursor ?? '', 'base64url').includes('secret'));
+  }
+  const keys = consumer.lines.slice(known).map((line) => 'key' in line && line.key);
+  deepEqual(keys.toSorted(), own);
+});
+
 test('a state that one replica had is not taken back when that replica fails', async () => {
   const { scenario, world, expectCopy } = await beginFeed(3, ONE_COPY_SUFFICES);
   await scenario.send('n1', 'SET', 'kept', 'second');
