@@ -40,7 +40,7 @@ async function request(node: RunningNode, line: string, body?: object, authoriza
     headers,
     body: JSON.stringify(body),
   });
-  const json = (await response.json()) as { number?: number; options?: object };
+  const json = (await response.json()) as { code?: string; number?: number; options?: object };
   return { ...json, status: response.status };
 }
 
@@ -152,9 +152,12 @@ test('keyspaces and settings belong to the cluster', async (t) => {
     await send(empty, 'ACL SETUSER tenant db=30');
     match(await run(empty, 'keyspace drop locks --yes'), /Dropped keyspace locks with 1 key/);
     match(await run(empty, 'keyspace create next --number 30'), /user tenant \(db=30\) has access/);
+    await send(empty, 'ACL SETUSER tenant db=16');
     await until('the number is free', async () => {
-      return (await request(empty, 'POST /v1/keyspaces', { name: 'b', number: 16 })).status === 201;
+      const { code } = await request(empty, 'POST /v1/keyspaces', { name: 'b', number: 16 });
+      return code === 'CONFIRMATION_REQUIRED';
     });
+    match(await run(empty, 'keyspace create b --number 16 --force'), /tenant \(db=16\) has access/);
     const again = await run(empty, `restore ${directory} --missing --with users,keyspaces`, 6);
     match(again, /locker.*db=16 would apply to the keyspace "b" instead of "locks"/);
     doesNotMatch(await send(empty, 'ACL USERS'), /locker/);

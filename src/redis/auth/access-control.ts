@@ -326,6 +326,22 @@ export class AccessControl {
     throw badOption(why, `Nothing was changed. First remove these users or rules ${how}.`);
   }
 
+  /**
+   * Throws CONFIRMATION_REQUIRED if rules name a new keyspace whose number has been used before.
+   * They may stem from a drop that was not checked, or from a file that had not been loaded.
+   */
+  refuseReuse(keyspace: NamedKeyspace): void {
+    const users = this.listUsersOf(keyspace);
+    if (users.length === 0) return;
+    const why =
+      `number ${keyspace.number} has been used before, and these existing users would get access ` +
+      `to "${keyspace.name}": ${users.join(', ')}`;
+    const fix =
+      'Nothing was changed. Remove their rules, choose another number, or accept this with ' +
+      '--force (?force=true over HTTP).';
+    throw new KvorumError('CONFIRMATION_REQUIRED', why, fix);
+  }
+
   rightsOf(name: string): Rights | undefined {
     return this.#accounts.get(name)?.rights;
   }

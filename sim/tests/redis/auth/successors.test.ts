@@ -2,9 +2,10 @@
 
 import { deepEqual, doesNotThrow, equal, match, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
 import { withUsers } from '../../../../src/cluster/topology/steps.ts';
 import { decodeTopology, encodeTopology } from '../../../../src/cluster/topology/topology-codec.ts';
-import { findKeyspace } from '../../../../src/dynamo/protocol/keyspace.ts';
+import { findKeyspace, type Keyspace } from '../../../../src/dynamo/protocol/keyspace.ts';
 import { parseUserRules } from '../../../../src/parts/access/user-rules.ts';
 import type { RedisClient } from '../../../cluster/redis-client.ts';
 import { KeyspaceScenario } from '../../../scenarios/test-keyspace-scenario.ts';
@@ -133,6 +134,31 @@ test('a keyspace is not dropped while a rule names it', async () => {
   throws(check, /bob \(db=20 in the acl-file\)/);
   access.adopt([parseUserRules('default', 'on nopass ~* &* +@all')]);
   doesNotThrow(check);
+});
+
+test('a number that was used before is not given to the users that name it', async () => {
+  const { access } = serverOf('n1');
+  const create = (name: string, number: number) => {
+    const checkReuse = (database: number) => access.refuseReuse({ name, number: database });
+    const define = (stored: KeyspaceNumber, first: Keyspace) => ({
+      ...first,
+      name,
+      number: stored,
+    });
+    return world.settle(
+      scenario.node().keyspaceChanges.create({ name, number, define, checkReuse }),
+    );
+  };
+  await run('n1', 'ACL SETUSER ann reset db=3,21');
+  for (const number of [3, 21]) {
+    await create('former', number);
+    // Release 0.7.0 has dropped keyspaces without a look at the users.
+    await scenario.drop('former');
+    await scenario.untilAtRest();
+    await rejects(create('next', number), /used before.*"next": ann \(db=3,21\)/);
+  }
+  await run('n1', 'ACL SETUSER ann reset');
+  equal((await create('next', 21)).outcome?.kind, 'decided');
 });
 
 test('a topology of release 0.7.0 records no deletion, which its nodes would drop', () => {

@@ -34,7 +34,9 @@ const NewNumber = Type.Integer({
 const dryRun = optional(boolean('Only returns what would happen.'));
 export const ChangeQuery = exactObject({
   dryRun,
-  force: optional(boolean('Accepts fewer copies, or disks without room.')),
+  force: optional(
+    boolean('Accepts fewer copies, disks without room, or users of a reused number.'),
+  ),
 });
 
 export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
@@ -75,20 +77,23 @@ export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
       alsoReturns: { 201: ['The keyspace can be used.', ChangeResponse] },
       problems: FAILURES,
       async run({ view, node, body: { name, number, ...chosen }, query, reply }) {
+        const { access } = view.resp.info;
+        const checkReuse = (reused: number) => access.refuseReuse({ name, number: reused });
         const change = await node.keyspaceChanges.create(
           {
             name,
             number,
             define: (number, first) => format.create({ name, number }, chosen, first),
+            checkReuse: query.force || query.dryRun ? undefined : checkReuse,
           },
           parseChangeQuery(query),
         );
         const existed = change.before !== undefined;
         if (!query.dryRun && !existed) reply.code(201);
         const { keyspace, plan } = describeChange(view, change);
-        const users = existed ? [] : view.resp.info.access.listUsersOf(keyspace);
-        const access = users.map((user) => `the existing user ${user} has access to it`);
-        return { keyspace, plan: { ...plan, warnings: [...plan.warnings, ...access] }, existed };
+        const users = existed ? [] : access.listUsersOf(keyspace);
+        const notes = users.map((user) => `the existing user ${user} has access to it`);
+        return { keyspace, plan: { ...plan, warnings: [...plan.warnings, ...notes] }, existed };
       },
     }),
     route('PATCH /v1/keyspaces/:keyspace', {

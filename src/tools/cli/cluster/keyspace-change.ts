@@ -54,7 +54,9 @@ const CREATE_HELP = `
 Examples:
   $ kvorum keyspace create locks --consistency linearizable
   Created keyspace locks, number 16. In Redis: SELECT 16, or SELECT locks.
-  $ kvorum keyspace create sessions --number 2 --ttl 30m      database 2 becomes the keyspace`;
+  $ kvorum keyspace create sessions --number 2 --ttl 30m      database 2 becomes the keyspace
+
+The number of a dropped keyspace needs --force while an ACL rule such as db=2 names it.`;
 
 const ALTER_HELP = `
 Examples:

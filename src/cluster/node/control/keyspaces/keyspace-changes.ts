@@ -72,6 +72,8 @@ export interface NewKeyspace {
   readonly number?: number | undefined;
   /** Returns the definition, given its database number and the definition of database 0. */
   readonly define: (number: KeyspaceNumber, first: Keyspace) => Keyspace;
+  /** Throws to refuse a database number that a dropped keyspace may have had. */
+  readonly checkReuse?: ((database: number) => void) | undefined;
 }
 
 interface KeyspaceChangesDependencies {
@@ -144,6 +146,9 @@ export class KeyspaceChanges {
         const why = `the configuration of another node defines number ${number}`;
         throw new KvorumError('KEYSPACE_EXISTS', why, 'Choose another number, or leave it out.');
       }
+      const { configured, definitions } = map.topology;
+      // The record of a free number stems from a drop, or from SWAPDB.
+      if (findRecord(definitions, number)) wanted.checkReuse?.(databaseAt(configured, number));
       return this.#define(wanted, number);
     };
     const before = this.#findCreated(wanted);
