@@ -388,10 +388,7 @@ describe('an export', () => {
     );
     const url = `redis://tenant:x@${cluster.nodes[0]?.address}`;
     const confined = await runKvorum(['export', '--url', url]);
-    match(
-      confined.stderr,
-      /lack keys, and keyspaces other than default, because its user may not read/,
-    );
+    match(confined.stderr, /may lack keyspaces other than default, because its user may not read/);
     match(confined.stderr, /may have search indexes, but listing them has failed/);
     equal(await connection.send('ACL', 'DELUSER', 'tenant'), 1);
   });

@@ -30,7 +30,11 @@ test('an import of an export brings back the indexes, and replaces none silently
   const confined = await runKvorum(['export', '--url', `redis://reader:secret@${address}`]);
   match(confined.stderr, /1 of the search indexes of keyspace default are left out/);
   const part = ['export', '--keyspace', 'default', '--url', `redis://reader:secret@${address}`];
-  match((await runKvorum(part)).stderr, /may lack keys, because its user may not read everything/);
+  equal((await runKvorum(part)).code, 0);
+  await send('SET hidden x');
+  const failed = await runKvorum(part);
+  equal(failed.code, 1);
+  match(failed.stderr, /has keys that this user may not access/);
 
   await send('FLUSHALL');
   match((await run('import', file, '--check')).stdout, /the index bikes is missing/);

@@ -2,7 +2,7 @@
 // per key.
 
 import { asciiLowerCase } from '../../base/byte-text.ts';
-import { Glob } from '../../base/glob.ts';
+import { Glob, literalPrefix } from '../../base/glob.ts';
 import type { Selector, User } from './user.ts';
 import { type CommandCatalog, hasSubcommands } from './user-rules.ts';
 
@@ -97,9 +97,22 @@ export class Rights {
 
   /** Whether a key pattern of the user matches the key, for reading or for writing. */
   mayAccess(keyspace: number, key: Buffer): boolean {
+    return this.#hasKeyPattern(keyspace, (glob) => glob.matches(key));
+  }
+
+  /**
+   * Whether the user is sure to have access to every key that matches a glob. Only such a glob may
+   * decide where a page of a listing ends, or its cursor would confirm guesses of hidden names.
+   */
+  mayAccessMatches(keyspace: number, pattern: Buffer): boolean {
+    const prefix = literalPrefix(pattern);
+    return this.#hasKeyPattern(keyspace, (glob) => glob.includesPrefix(prefix));
+  }
+
+  #hasKeyPattern(keyspace: number, isSufficient: (glob: Glob) => boolean): boolean {
     return this.#selectors.some(({ keys, keyspaces }) => {
       if (keyspaces !== 'all' && !keyspaces.includes(keyspace)) return false;
-      return keys === 'all' || keys.some(({ glob }) => glob.matches(key));
+      return keys === 'all' || keys.some(({ glob }) => isSufficient(glob));
     });
   }
 

@@ -280,6 +280,25 @@ test('a user learns no name of a key outside of its patterns', async () => {
     query = page.next === null ? undefined : `&cursor=${page.next}`;
   }
   deepEqual(listed, ['{t}own']);
+  const copy = JSON.stringify(await run(account, 'KV.SCAN 0 SLOTS 0 16383'));
+  match(copy, /NOPERM.*a copy would be incomplete/);
+});
+
+test('the cursor of a listing confirms no guess of a hidden name', async () => {
+  const sets = Array.from({ length: 20 }, (_, index) => `SET session:right${index} x`);
+  await run(access.initialAccount, 'FLUSHALL', ...sets, 'SET own:1 x');
+  const account = await createUser('~own:* +@all');
+  const list = async (pattern: string) => {
+    const response = await request(account, `GET /v1/keyspaces/0/keys?count=1&match=${pattern}`);
+    return [
+      await response.json(),
+      await run(account, `SCAN 0 COUNT 1 MATCH ${pattern}`),
+      await run(account, `KV.SCAN 0 COUNT 1 MATCH ${pattern}`),
+    ];
+  };
+  deepEqual(await list('session:r*'), await list('session:w*'));
+  // The replicas still apply a pattern that matches only keys of the user.
+  equal(JSON.stringify(await list('own:*')).match(/own:1/g)?.length, 3);
 });
 
 test('the event streams of one user leave room for the requests of another user', async (t) => {

@@ -75,15 +75,16 @@ export const LIST_ROUTES = [
         : parseCursor(cursor);
       if (only !== undefined && position.slot > only) return { keys: [], next: null };
       const from = only !== undefined && position.slot < only ? startOfSlot(only) : position;
+      const { rights } = accountOf(request);
       const page = await store.listKeys({
         keyspace: keyspace.number,
         from,
         lastSlot: only,
         count,
-        pattern,
+        pattern:
+          pattern && rights.mayAccessMatches(databaseOf(keyspace), pattern) ? pattern : undefined,
       });
       if (page.kind === 'no-answer') throw readFailed(page);
-      const { rights } = accountOf(request);
       const isVisible = (key: Buffer) => rights.mayAccess(databaseOf(keyspace), key);
       const isWanted = (key: Buffer) => isVisible(key) && (glob?.matches(key) ?? true);
       const formatNext = (end: KeyPosition) => {

@@ -13,6 +13,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { ClusterStatus, MemberStatus } from '../../../cluster/node/status.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { findVisibility } from '../../../redis/commands/access/visible-keys.ts';
 import { CONTAINER } from '../../../redis/commands/command.ts';
 import { NOT_AN_INTEGER, readFailedReply } from '../../../redis/commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, type Reply } from '../../../redis/commands/replies/reply.ts';
@@ -24,7 +25,7 @@ import {
   type ServerRow,
   serverCommands,
 } from '../../../redis/server-state/client-call.ts';
-import { keySelector } from './scan-commands.ts';
+import { keySelector, PAGE_KEYS } from './scan-commands.ts';
 
 const SLOT_LISTING: RowTraits = {
   ...KEYLESS,
@@ -168,6 +169,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       if (!isSlot(slot) || count < 0n) return error('ERR Invalid slot or number of keys');
       const wanted = Math.min(Number(count), await countStoredKeys(call, Number(slot) as Slot));
       const select = keySelector(call);
+      // Small pages would take a round trip for every few keys that the user may not see.
+      const countMin = findVisibility(call) === undefined ? 1 : PAGE_KEYS;
       const keys: Buffer[] = [];
       let from = { slot: Number(slot) as Slot };
       while (keys.length < wanted) {
@@ -175,7 +178,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
           keyspace,
           from,
           lastSlot: from.slot,
-          count: wanted - keys.length,
+          count: Math.max(countMin, wanted - keys.length),
         });
         if (page.kind === 'no-answer') return readFailedReply(page);
         keys.push(...(await select(page.keys)).slice(0, wanted - keys.length));

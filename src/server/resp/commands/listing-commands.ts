@@ -6,12 +6,14 @@
 //                                             → the next cursor and some keys, as SCAN
 //
 // Unlike SCAN and DBSIZE, these commands cover the whole cluster regardless of the `redirect`
-// setting. With SLOTS, several connections can share the work.
+// setting. With SLOTS, several connections can share the work of a copy. A copy must not lack keys
+// unnoticed, so the command then fails at a key that the user may not see, instead of skipping it.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
 import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
+import { findReplicaPattern, findVisibility } from '../../../redis/commands/access/visible-keys.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { parseCursor } from '../../../redis/commands/element-scan.ts';
 import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
@@ -24,6 +26,10 @@ import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 const COUNT_DEFAULT = 1_000;
 const CATEGORIES = '@keyspace @read @slow';
+const HIDDEN_KEYS = error(
+  'NOPERM the keyspace has keys that this user may not access, so a copy would be incomplete ' +
+    '(Use a user with the right to all keys.)',
+);
 
 export const LISTING_COMMANDS = serverCommands('kvorum', [
   {
@@ -82,13 +88,16 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
       if (cursor === undefined) return error('ERR invalid cursor');
       const options = parseScanOptions(args.slice(2));
       if (options === undefined) return SYNTAX_ERROR;
-      const { count, first, last, pattern } = options;
-      const select = keySelector(call, pattern);
+      const { count, first, last } = options;
+      const select = keySelector(call, options.pattern);
+      const pattern = findReplicaPattern(call, options.pattern);
       const position = await resolveCursor(call, cursor);
       if (position === undefined || position.slot > last) return ['0', []];
       const from = position.slot < first ? startOfSlot(first) : position;
       const page = await store.listKeys({ keyspace, from, lastSlot: last, count, pattern });
       if (page.kind === 'no-answer') return readFailedReply(page);
+      const isVisible = options.hasSlots ? findVisibility(call) : undefined;
+      if (isVisible !== undefined && !page.keys.every(isVisible)) return HIDDEN_KEYS;
       return [issueCursor(call, page.next, cursor), await select(page.keys)];
     },
   },
@@ -99,6 +108,7 @@ interface Options {
   readonly pattern: Buffer | undefined;
   readonly first: Slot;
   readonly last: Slot;
+  readonly hasSlots: boolean;
 }
 
 /** Parses the options of KV.SCAN. Returns undefined if they are invalid. */
@@ -122,7 +132,7 @@ function parseScanOptions(words: readonly Buffer[]): Options | undefined {
   }
   const only = pattern && onlySlotOf(pattern);
   const [from, to] = slots ?? [only ?? 0, only ?? SLOT_COUNT - 1];
-  return { count, pattern, first: from as Slot, last: to as Slot };
+  return { count, pattern, first: from as Slot, last: to as Slot, hasSlots: slots !== undefined };
 }
 
 function areSlots(first = -1, last = -1): boolean {

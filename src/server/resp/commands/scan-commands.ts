@@ -28,7 +28,7 @@ import type {
 } from '../../../dynamo/protocol/request.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { ManyKeys } from '../../../redis/commands/access/many-keys.ts';
-import { findVisibility } from '../../../redis/commands/access/visible-keys.ts';
+import { findReplicaPattern, findVisibility } from '../../../redis/commands/access/visible-keys.ts';
 import { NO_KEYS } from '../../../redis/commands/command.ts';
 import { parseCursor } from '../../../redis/commands/element-scan.ts';
 import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
@@ -99,7 +99,7 @@ const COUNT_DEFAULT = 10;
 /** Maximum page size; a larger COUNT is capped. Listing 10,000 keys takes a few milliseconds. */
 export const COUNT_MAX = 10_000;
 /** Page size for commands that page internally. */
-const PAGE_KEYS = 1000;
+export const PAGE_KEYS = 1000;
 /** Number of keys per part of the reply to KEYS. */
 const PIECE_KEYS = 10_000;
 
@@ -129,7 +129,13 @@ export const SCAN_COMMANDS = [
         const position = await resolveCursor(call, cursor);
         if (position === undefined || position.slot > (only ?? SLOT_COUNT)) return ['0', []];
         const from = only !== undefined && position.slot < only ? startOfSlot(only) : position;
-        const page = await pageOf(call, { ...options, type, from, lastSlot: only });
+        const page = await pageOf(call, {
+          count: options.count,
+          pattern: findReplicaPattern(call, pattern),
+          type,
+          from,
+          lastSlot: only,
+        });
         if (page.kind === 'no-answer') return readFailedReply(page);
         const matching = { ...page, keys: await select(page.keys) };
         const keys = type === undefined ? matching.keys : await keysOfType(call, matching, type);
@@ -368,6 +374,8 @@ async function pickFromNextPage(call: ClientCall, request: PageRequest): Promise
     if (page.kind === 'no-answer') return readFailedReply(page);
     const keys = await select(page.keys);
     if (keys.length > 0) return keys[randomInt(keys.length)] as Buffer;
+    // The whole keyspace may have to be listed for a user that has few keys.
+    if (call.session.isClosed) return null;
     from = page.next;
   }
   return null;

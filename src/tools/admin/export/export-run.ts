@@ -69,7 +69,7 @@ export class ExportRun {
     const snapshotAt = snapshot && new Date(snapshot.takenAtMs).toISOString();
     const names = listed.map(({ name }) => name);
     // The user of a snapshot is an administrator of all keyspaces.
-    if (snapshot === undefined) await this.#noteHiddenKeys(names);
+    if (snapshot === undefined) await this.#noteHiddenKeyspaces(names);
     const indexes = this.#request.wantsIndexes ? await this.#writeIndexes(names) : 0;
     return { keys: this.#keys, snapshotAt, indexes, notes: this.#notes };
   }
@@ -89,19 +89,20 @@ export class ExportRun {
     return lines.length;
   }
 
-  /** Keys and keyspaces that the user may not access are not even listed. */
-  async #noteHiddenKeys(listed: readonly string[]): Promise<void> {
+  /** A forbidden key fails the export, but a forbidden keyspace is not even listed. */
+  async #noteHiddenKeyspaces(listed: readonly string[]): Promise<void> {
     const { keyspace, redis } = this.#request;
-    await using cluster = new Cluster({ ...redis, keyspace: keyspace ?? '0' });
+    if (keyspace !== undefined) return;
+    await using cluster = new Cluster({ ...redis, keyspace: '0' });
     let why = 'its user may not read everything';
     try {
-      if (await mayReadAllKeys(cluster, keyspace)) return;
+      if (await mayReadAllKeys(cluster, undefined)) return;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       why = `the rights of its user are unknown (${error.message})`;
     }
-    const others = keyspace === undefined ? `, and keyspaces other than ${listed.join(', ')}` : '';
-    this.#notes.add(`warning: this export may lack keys${others}, because ${why}`);
+    const effect = `this export may lack keyspaces other than ${listed.join(', ')}`;
+    this.#notes.add(`warning: ${effect}, because ${why}`);
   }
 
   async #listKeyspaces(): Promise<ListedKeyspace[]> {
