@@ -13,6 +13,7 @@ import type { Clock, Random } from '../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../dynamo/causality/dot.ts';
+import type { Rank } from '../../dynamo/causality/rank.ts';
 import type { Execution, KeyView, Rewind } from '../../dynamo/protocol/execution.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type { KeyAccesses } from '../../dynamo/protocol/messages/usage-messages.ts';
@@ -84,7 +85,14 @@ export interface Keys {
    * lock the keys that it uses, so it may wait for other requests. Absent in a transaction.
    */
   runWithLocks?(call: Call, run: LockedRun): Promise<Reply>;
+  /**
+   * Runs a function that writes a key, and publishes an event of that write only after further
+   * steps. The events of later writes wait for it. Absent in a transaction.
+   */
+  runWithLateEvent?(at: KeyInKeyspace, run: () => Promise<Reply>): Promise<Reply>;
 }
+
+export type KeyInKeyspace = Pick<WriteRequest, 'keyspace' | 'key'>;
 
 /** One run of a transaction, which may be repeated. `call` gives access to its keys. */
 export type LockedRun = (call: Call) => Promise<Reply>;
@@ -93,6 +101,8 @@ export interface VersionedReply {
   readonly reply: Reply;
   /** The dot of the command's last write; undefined if it has written nothing. */
   readonly dot: Dot | undefined;
+  /** The rank of its key; undefined if the command has published no event. */
+  readonly rank: Rank | undefined;
 }
 
 /** The properties of a client that affect the results of its commands. */

@@ -5,6 +5,7 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../dynamo/causality/dot.ts';
+import type { Rank } from '../../dynamo/causality/rank.ts';
 import type {
   GetOutcome,
   GetRequest,
@@ -21,7 +22,7 @@ import {
   writeBatched,
 } from '../../dynamo/replication/fast-path/batched-requests.ts';
 import type { Denial } from '../../parts/access/rights.ts';
-import type { Call, Keys, LockedRun, VersionedReply } from '../commands/call.ts';
+import type { Call, KeyInKeyspace, Keys, LockedRun, VersionedReply } from '../commands/call.ts';
 import {
   type AccessingCall,
   type DeniedIn,
@@ -38,7 +39,7 @@ import { recordWrite } from '../sessions/session.ts';
 import type { ClientCommand } from './client-command.ts';
 import { runOnLeader } from './leader-call.ts';
 import type { PipelineSection } from './pipeline-section.ts';
-import { writeWithEvents } from './publishing-commands.ts';
+import { openWrite, writeWithEvents } from './publishing-commands.ts';
 
 /** A command as its connection has received it. */
 export interface ReceivedCommand
@@ -128,12 +129,26 @@ class ClientKeys implements Keys, Effects {
 
   async runWrite(call: Call): Promise<VersionedReply> {
     const dots: Dot[] = [];
-    const reply = await runOnLeader(this.#clientCallOf(call), { onWrite: (dot) => dots.push(dot) });
-    return { reply, dot: dots.at(-1) };
+    const ranks: Rank[] = [];
+    const reply = await runOnLeader(this.#clientCallOf(call), {
+      onWrite: (dot) => dots.push(dot),
+      onRank: (rank) => ranks.push(rank),
+    });
+    return { reply, dot: dots.at(-1), rank: ranks.at(-1) };
   }
 
   async runWithLocks(call: Call, lockedRun: LockedRun): Promise<Reply> {
     return await runOnLeader(this.#clientCallOf(call), { lockedRun });
+  }
+
+  async runWithLateEvent(at: KeyInKeyspace, run: () => Promise<Reply>): Promise<Reply> {
+    const { server } = this.#received;
+    const close = server.events.isOn ? openWrite(server, at, this.#section) : undefined;
+    try {
+      return await run();
+    } finally {
+      close?.();
+    }
   }
 
   #clientCallOf({ args, command, isTracked, keyspace }: Call): ClientCall {

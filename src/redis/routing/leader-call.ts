@@ -546,6 +546,10 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return this.#work.onWrite;
   }
 
+  get onRank(): Replay['onRank'] {
+    return this.#work.onRank;
+  }
+
   get localRunner(): Replay['localRunner'] {
     return this.#work.multi?.localRunner;
   }

@@ -2,6 +2,7 @@
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../dynamo/causality/dot.ts';
+import type { Rank } from '../../dynamo/causality/rank.ts';
 import type { WaitOutcome, WaitRequest } from '../../dynamo/protocol/execution.ts';
 import { databaseAt } from '../../dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
@@ -37,6 +38,8 @@ export interface LeaderWork {
   readonly lockedRun?: LockedRun;
   /** Called with the dot of each write, after the commit. */
   readonly onWrite?: (dot: Dot) => void;
+  /** Called with the rank of each key, if the transaction publishes. */
+  readonly onRank?: (rank: Rank) => void;
   /** Replaces the replay of the journal, and returns the reply. */
   readonly takeResult?: (result: TransactionResult) => Reply;
 }

@@ -4,6 +4,7 @@
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { IssuedWrite, WriteOutcome } from '../../dynamo/protocol/request.ts';
 import { writeBatched } from '../../dynamo/replication/fast-path/batched-requests.ts';
+import type { KeyInKeyspace } from '../commands/call.ts';
 import { readCommands } from '../commands/command-list.ts';
 import { commandOf, declaredKeys } from '../commands/run-commands.ts';
 import { isLongText, type Script, scriptOf } from '../commands/scripts/script-cache.ts';
@@ -87,30 +88,39 @@ function findScript({ server, store }: ClientCall, args: readonly Buffer[]): Scr
  * outcome, or when `section` is released.
  */
 export function writeWithEvents(
-  { server: { events, publisher }, store }: Pick<ClientCall, 'server' | 'store'>,
+  { server, store }: Pick<ClientCall, 'server' | 'store'>,
   request: IssuedWrite,
   section?: PipelineSection,
 ): MaybePromise<WriteOutcome> {
   const outcome = writeBatched(store, request);
+  const close = openWrite(server, request, section);
+  if (outcome instanceof Promise) {
+    outcome.then(
+      ({ kind }) => close(kind),
+      () => close(),
+    );
+  } else close(outcome.kind);
+  return outcome;
+}
+
+/** Registers the write of a key as open. Returns the function that closes it. */
+export function openWrite(
+  { events, publisher }: ClientCall['server'],
+  { key, keyspace }: KeyInKeyspace,
+  section: PipelineSection | undefined,
+): (outcome?: WriteOutcome['kind']) => void {
   const command: OpenCommand = {
-    keyspace: request.keyspace,
-    topics: events.findTopics(request.keyspace, [request.key]),
+    keyspace,
+    topics: events.findTopics(keyspace, [key]),
     computesKeys: false,
     isBlocked: false,
-    listKeys: () => [request.key],
+    listKeys: () => [key],
   };
   const close = () => publisher.openCommands.close(command);
-  const finish = (kind?: WriteOutcome['kind']) => {
-    if (kind === 'indeterminate') publisher.reportLoss(command.topics);
+  publisher.openCommands.open(command);
+  return (outcome) => {
+    if (outcome === 'indeterminate') publisher.reportLoss(command.topics);
     if (section?.isHeld) section.afterRelease(close);
     else close();
   };
-  publisher.openCommands.open(command);
-  if (outcome instanceof Promise) {
-    outcome.then(
-      ({ kind }) => finish(kind),
-      () => finish(),
-    );
-  } else finish(outcome.kind);
-  return outcome;
 }

@@ -8,6 +8,7 @@ import { assert } from '../../base/assert.ts';
 import { TimeSlices } from '../../base/host/time-slices.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Actor, Dot } from '../../dynamo/causality/dot.ts';
+import type { Rank } from '../../dynamo/causality/rank.ts';
 import type { KeyRank } from '../commands/key-rank.ts';
 import { wordAt } from '../commands/logged-words.ts';
 import type { Reply } from '../commands/replies/reply.ts';
@@ -29,6 +30,7 @@ export interface Replay {
   wasTracked(key: Buffer): boolean;
   readonly localRunner: LocalRunner | undefined;
   readonly onWrite?: ((dot: Dot) => void) | undefined;
+  readonly onRank?: ((rank: Rank) => void) | undefined;
   /** Called when the transaction has published its events and messages, or has failed to. */
   onPublished(): void;
 }
@@ -46,7 +48,7 @@ export function replayJournal(replay: Replay, result: TransactionResult): MaybeP
   if (earlier !== undefined || entries.length > UNSLICED_ENTRIES_MAX || entries.some(maySlowDown)) {
     return replayInSlices(replay, result, earlier);
   }
-  const isRanked = beginPublishing(replay.call, entries);
+  const isRanked = beginPublishing(replay, entries);
   try {
     for (const entry of entries) perform(replay, entry);
   } finally {
@@ -95,7 +97,7 @@ async function replayInSlices(
   const { localRunner } = replay;
   const { search } = replay.call.store;
   if (earlier !== undefined) await earlier;
-  const isRanked = beginPublishing(replay.call, journal.entries);
+  const isRanked = beginPublishing(replay, journal.entries);
   try {
     await new TimeSlices(replay.call.server.clock).forEach(journal.entries, (entry) => {
       if (entry[0] === 'flushed') return search?.definitions.dropAfterCommit(entry[1]);
@@ -113,15 +115,15 @@ async function replayInSlices(
 }
 
 /** Orders the transaction's messages by the ranks in its journal. Returns false if it has none. */
-function beginPublishing(
-  { server, session }: ClientCall,
-  entries: readonly JournalEntry[],
-): boolean {
+function beginPublishing(replay: Replay, entries: readonly JournalEntry[]): boolean {
+  const { server, session } = replay.call;
   let ranks: KeyRank[] | undefined;
   for (const entry of entries) {
     if (entry[0] !== 'rank') continue;
     const [, keyId, originTime, originNode, time, isRead] = entry;
-    (ranks ??= []).push({ keyId, rank: { originTime, originNode, time, isRead: isRead === 1 } });
+    const rank = { originTime, originNode, time, isRead: isRead === 1 };
+    (ranks ??= []).push({ keyId, rank });
+    replay.onRank?.(rank);
   }
   if (ranks !== undefined) server.publisher.beginTransaction(session.id, ranks);
   return ranks !== undefined;

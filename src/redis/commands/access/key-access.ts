@@ -2,6 +2,7 @@
 // acknowledged writes and keyspace events.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { Rank } from '../../../dynamo/causality/rank.ts';
 import type {
   Change,
   GetOutcome,
@@ -44,8 +45,8 @@ export class KeyAccess {
     this.#putEvent = putEvent;
   }
 
-  publish(event: EventName, key: Buffer): void {
-    this.#call.effects.events.publish(event, this.#call.keyspace, key);
+  publish(event: EventName, key: Buffer, rank?: Rank): void {
+    this.#call.effects.events.publish(event, this.#call.keyspace, key, rank);
   }
 
   read(key: Buffer, options?: ReadOptions): MaybePromise<GetOutcome> {

@@ -38,7 +38,8 @@ export async function moveKey(call: Call, keyspace: KeyspaceNumber): Promise<Rep
   // Two opposite moves of a key that both databases have would wait for each other's locks.
   const present = await readNewest(new KeyAccess({ ...call, keyspace }, 'none'), key);
   if (present !== undefined) return 'refused' in present ? present.refused : 0;
-  return await new Move(call, keyspace).run();
+  assert(call.keys.runWithLateEvent !== undefined, 'transactions are not nested');
+  return await call.keys.runWithLateEvent({ keyspace, key }, () => new Move(call, keyspace).run());
 }
 
 class Move {
@@ -68,8 +69,11 @@ class Move {
     this.#isOver = true;
     await Promise.allSettled([this.#running]);
     const isMoved = outcome.status === 'fulfilled' && outcome.value === 1;
-    if (isMoved) new KeyAccess(this.#targetCall, 'none').publish('move_to', this.#key);
-    else if (!mayHaveCommitted(outcome) && !(await this.#deleteCopy())) return NOT_UNDONE;
+    const keepsCopy = isMoved || mayHaveCommitted(outcome);
+    if (!keepsCopy && !(await this.#deleteCopy())) return NOT_UNDONE;
+    if (this.#copy !== undefined) {
+      new KeyAccess(this.#targetCall, 'none').publish('move_to', this.#key, this.#copy.rank);
+    }
     return await committing;
   }
 

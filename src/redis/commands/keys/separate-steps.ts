@@ -10,6 +10,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { Rank } from '../../../dynamo/causality/rank.ts';
 import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../../dynamo/protocol/keyspace.ts';
 import {
@@ -19,7 +20,7 @@ import {
   type Receipt,
   usableValueCount,
 } from '../../../dynamo/protocol/request.ts';
-import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
+import { runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { stringOf, writtenCount } from '../access/outcome-replies.ts';
 import type { Call } from '../call.ts';
@@ -47,11 +48,17 @@ interface TargetWrite {
   readonly original: LiveValue | undefined;
 }
 
+export function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
+  assert(call.keys.runWithLateEvent !== undefined, 'a transaction renames in one step');
+  const target = { keyspace: call.keyspace, key: call.args[2] as Buffer };
+  return call.keys.runWithLateEvent(target, () => writeAndDelete(call, onlyIfAbsent));
+}
+
 /**
  * The conditional delete of the source decides: if another client has changed the source, the
  * target is written again.
  */
-export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
+async function writeAndDelete(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
   const [, from, to] = call.args as readonly [Buffer, Buffer, Buffer];
   const keys = new KeyAccess(call, 'none');
   let written: TargetWrite | undefined;
@@ -87,7 +94,7 @@ export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<
     );
     if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);
     if (deletion.kind !== 'ok') continue;
-    publishRename(keys, call);
+    publishRename(keys, call, { source: deletion.rank, target: put.rank });
     return onlyIfAbsent ? 1 : OK;
   }
   return written === undefined || (await undo(keys, to, written)) ? TOO_BUSY : NOT_UNDONE;
@@ -115,11 +122,16 @@ function sourceRemainsReply(deletion: FailedWrite): Reply {
   );
 }
 
-export function publishRename(keys: KeyAccess | CollectionKeys, { args }: Call): void {
+/** A transaction needs no ranks, because it has those of all its keys. */
+export function publishRename(
+  keys: Pick<KeyAccess, 'publish'>,
+  { args }: Call,
+  ranks?: Record<'source' | 'target', Rank | undefined>,
+): void {
   const [, from, to] = args as readonly [Buffer, Buffer, Buffer];
-  keys.publish('new', to);
-  keys.publish('rename_from', from);
-  keys.publish('rename_to', to);
+  keys.publish('new', to, ranks?.target);
+  keys.publish('rename_from', from, ranks?.source);
+  keys.publish('rename_to', to, ranks?.target);
 }
 
 /** Restores the target of a RENAME that gives up. Returns false on a failure. */
@@ -143,7 +155,7 @@ export async function copyInSteps(call: Call, target: Target): Promise<Reply> {
   if ('refused' in value) return value.refused;
   const copy = await writeCopy(call, value, target);
   if ('refused' in copy) return copy.refused;
-  call.effects.events.publish('copy_to', keyspace, key);
+  call.effects.events.publish('copy_to', keyspace, key, copy.rank);
   return 1;
 }
 
@@ -157,6 +169,8 @@ export interface WrittenCopy {
   readonly expiresAt: number;
   /** Undefined if nothing was written, because the value had expired. */
   readonly context: VersionVector | undefined;
+  /** Orders the events of the write among those of its key. */
+  readonly rank: Rank | undefined;
 }
 
 /**
@@ -182,14 +196,15 @@ export async function writeCopy(
     const options = replaces ? {} : ({ condition: 'absent' } as const);
     const put = await keys.write(key, { kind: 'put', value, expiresAt }, options);
     if (put.kind !== 'ok') return { refused: writtenCount(put) };
-    keys.publish('new', key);
-    return { expiresAt, context: put.context };
+    keys.publish('new', key, put.rank);
+    return { expiresAt, context: put.context, rank: put.rank };
   }
   const unixMs = expiresAt === 0 ? 0 : expiresAt - call.environment.timeLeadMs;
   const words = [key, String(unixMs), value, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
   assert(call.keys.runWrite !== undefined, 'a transaction uses only one keyspace');
-  const { reply, dot } = await call.keys.runWrite(callOf({ ...call, keyspace }, 'restore', words));
-  if (!isError(reply)) return { expiresAt, context: dot && [dot] };
+  const restore = callOf({ ...call, keyspace }, 'restore', words);
+  const { reply, dot, rank } = await call.keys.runWrite(restore);
+  if (!isError(reply)) return { expiresAt, context: dot && [dot], rank };
   return { refused: reply.text.startsWith('BUSYKEY') ? 0 : reply };
 }
 

@@ -182,6 +182,34 @@ test('the event of a SET with a slow reply precedes that of the next DEL', async
   for (const holder of holders) world.network.setLink(holder, writer, { delayMsMin: 0.2 });
 });
 
+for (const [type, write, restored] of [
+  ['string', 'SET {key} 1', []],
+  ['list', 'RPUSH {key} 1', ['restore']],
+] as const) {
+  for (const [transfer, transferred] of [
+    ['MOVE {key} 0', ['move_from', 'move_to']],
+    ['COPY {key} {key} DB 0', ['copy_to']],
+  ] as const) {
+    test(`the events of ${transfer} of a ${type} precede later events of the target`, async () => {
+      const { cluster, world } = six;
+      const key = `key${keyCount++}`;
+      const holders = cluster.holders(`0/${key}`);
+      const [writer = '', deleter = ''] = cluster.names.filter((name) => !holders.includes(name));
+      const client = await six.connect(writer, `SELECT ${LINEARIZABLE.number}`);
+      await world.settle(client.send(...write.replaceAll('{key}', key).split(' ')));
+      await world.runFor(DELIVERY_MS);
+      const subscribers = await subscribe(six, `PSUBSCRIBE __keyspace@*__:${key}`, [deleter]);
+      for (const holder of holders) world.network.setLink(holder, writer, { delayMsMin: 100 });
+      const transferring = client.send(...transfer.replaceAll('{key}', key).split(' '));
+      while ((await six.run(deleter, `EXISTS ${key}`)) === 0) await world.runFor(5);
+      equal(await six.run(deleter, `DEL ${key}`), 1);
+      equal(await world.settle(transferring), 1);
+      for (const holder of holders) world.network.setLink(holder, writer, { delayMsMin: 0.2 });
+      deepEqual(await collect(six, subscribers), [[...restored, ...transferred, 'del']]);
+    });
+  }
+}
+
 test('the expiry of a key precedes the next SET, although its reporter lags', async () => {
   for (let count = 0; count < 12; count++) {
     const key = `key${keyCount++}`;
