@@ -1,6 +1,6 @@
 // The call that asks a node of another data center for its read lag (read-lag.ts).
 
-import { BOOLEAN, LATIN1 } from '../../../dynamo/protocol/calls/call-codecs.ts';
+import { LATIN1 } from '../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../dynamo/protocol/calls/peer-call.ts';
 import { list, optional, record, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 
@@ -11,8 +11,6 @@ export interface ReadLagRequest {
   /** The data center of the requester, and the numbers of its nodes that are down. */
   readonly dataCenter: string;
   readonly down: readonly number[];
-  /** Whether only the entries of the replicated log count, and no plain or direct writes. */
-  readonly isLogOnly: boolean;
 }
 
 export interface ReadLagReport {
@@ -23,6 +21,6 @@ export interface ReadLagReport {
 }
 
 export const MEASURE_READ_LAG = new PeerCall('measure-read-lag', {
-  request: record<ReadLagRequest>({ dataCenter: LATIN1, down: list(VARINT), isLogOnly: BOOLEAN }),
+  request: record<ReadLagRequest>({ dataCenter: LATIN1, down: list(VARINT) }),
   response: record<ReadLagReport>({ lagMs: optional(VARINT), down: list(VARINT) }),
 });

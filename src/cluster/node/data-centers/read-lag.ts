@@ -99,7 +99,7 @@ export class ReadLag {
     return true;
   }
 
-  #respond({ dataCenter, down, isLogOnly }: ReadLagRequest): ReadLagReport {
+  #respond({ dataCenter, down }: ReadLagRequest): ReadLagReport {
     const { map, node } = this.#dependencies;
     const { followerLags } = node.log;
     const nowMs = this.#clock.monotonicMs();
@@ -107,12 +107,10 @@ export class ReadLag {
     followerLags.tick(nowMs);
     const members = map.listMembersIn(dataCenter);
     const dropped = members.flatMap((member) => this.#listDroppedGaps(member));
-    const interrupted = isLogOnly
-      ? []
-      : members.flatMap((member) => this.#listInterruptionGaps(member));
+    const interrupted = members.flatMap((member) => this.#listInterruptionGaps(member));
     const underWay = members.flatMap((member) => [
       { member, fromMs: followerLags.findCompleteMs(member), toMs: ONGOING },
-      ...(isLogOnly ? [] : this.#listWriteGaps(member)),
+      ...this.#listWriteGaps(member),
     ]);
     const excused = new Set(members.filter((member) => down.includes(map.nodeNumber(member))));
     const knownMs = this.#findOldestMs(dataCenter, [...dropped, ...underWay], excused);

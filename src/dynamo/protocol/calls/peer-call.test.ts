@@ -243,7 +243,7 @@ const SAMPLES = {
   ),
   'measure-read-lag': sample(
     MEASURE_READ_LAG,
-    [{ dataCenter: 'a', down: [300], isLogOnly: true }, '73 0161 01ac02 01'],
+    [{ dataCenter: 'a', down: [300] }, '73 0161 01ac02'],
     [{ lagMs: 300, down: [2] }, '01ac02 0102'],
   ),
   'confirm-messages': sample(

@@ -1,10 +1,18 @@
-// Writes and replicates the tombstone of an evicted key (eviction/evict-key.ts). It needs a
-// majority of the live replicas, and is never repeated, because any other write must win over it.
+// Writes and replicates the tombstone of an evicted key (eviction/evict-key.ts). It is never
+// repeated, because any other write must win over it.
 
 import type { StoredObject } from '../../causality/stored-object.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
-import { fromAny } from '../../protocol/quorum-requirement.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import {
+  countInClause,
+  defaultRequirement,
+  fromAny,
+  type QuorumRequirement,
+  totalOf,
+} from '../../protocol/quorum-requirement.ts';
 import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { PutVerdicts } from '../quorum/put-verdicts.ts';
 import { ReplicatedWrite } from '../quorum/replicated-write.ts';
@@ -67,9 +75,28 @@ async function sendEviction(
     own: view.self,
     ownDisk,
     batches,
-    need: fromAny(majority(replicas.filter((member) => view.isAlive(member)).length)),
+    need: findRequirement(view, keyspace, replicas),
     deadlineMs: clock.monotonicMs() + requestMs,
     firstAttempt: { verdicts, repeat: async (written) => written },
   });
   return (await write.run()).kind !== 'ok' || verdicts.missed.length === 0;
+}
+
+/**
+ * Asks for a majority of the live replicas, and for as many of them as the keyspace's W. The event
+ * follows, and its subscribers must not find the key with the keyspace's R.
+ */
+function findRequirement(
+  view: ClusterView,
+  keyspace: Keyspace,
+  replicas: readonly MemberIndex[],
+): QuorumRequirement {
+  const live = replicas.filter((member) => view.isAlive(member));
+  const ofWrites = defaultRequirement(keyspace, 'W', view.dataCenterOf(view.self)) ?? [];
+  const attainable = ofWrites.flatMap((clause) => {
+    const needed = Math.min(clause.needed, countInClause(view, live, clause));
+    return needed === 0 ? [] : { ...clause, needed };
+  });
+  if (attainable.length > 1) return attainable;
+  return fromAny(Math.max(majority(live.length), totalOf(attainable)));
 }

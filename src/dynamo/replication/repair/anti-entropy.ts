@@ -175,6 +175,7 @@ export class AntiEntropy implements Progress {
     if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
     this.#slotsRecovered = 0;
     let wasIdle = true;
+    let isWanted = false;
     await this.transfer.run();
     const running: Promise<void>[] = [];
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
@@ -182,6 +183,7 @@ export class AntiEntropy implements Progress {
       const isHandover = comparison.handOver.needsMember(member);
       const wanted = this.#wanted.get(member);
       this.#wanted.delete(member);
+      isWanted ||= wanted !== undefined;
       const isNeeded = isHandover || rebuild.needsMember(member) || wanted?.takesTurn === false;
       if (!isNeeded && isAcrossLink(view, member)) {
         if (isDue || wanted !== undefined) this.#dueAcrossLink.add(member);
@@ -196,7 +198,7 @@ export class AntiEntropy implements Progress {
       while (running.length >= limit) await running.shift();
     }
     for (const comparing of running) await comparing;
-    if (this.#dueAcrossLink.size > 0 && (isDue || !view.isMigrating))
+    if (this.#dueAcrossLink.size > 0 && (isDue || isWanted || !view.isMigrating))
       await this.#compareAcrossLink();
     this.#context.syncPoints.save();
     const isWorthwhile = wasIdle || this.#slotsRecovered > 0;

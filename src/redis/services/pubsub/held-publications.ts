@@ -3,7 +3,7 @@
 // would otherwise overtake the write that it announces, which waits in a queue or as a hint.
 //
 // Nothing is held if the quorums of all keyspaces intersect. Each other data center has its own
-// queue, so the messages of this data center and of third data centers do not wait for it.
+// queue, so the messages of third data centers do not wait for it while it is away.
 
 import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
 import { READ_LAG_RELEASE } from '../../../cluster/node/data-centers/read-lag-call.ts';

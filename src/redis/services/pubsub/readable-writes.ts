@@ -1,8 +1,9 @@
 // Finds out up to which time the writes of another data center can be read in this data center, by
 // asking its nodes for their read lag (node/data-centers/read-lag.ts).
 //
-// A node that is down need not respond if all its neighbours respond in its place. A leader in a
-// third data center may have logged a write for the same clients, so its log counts too.
+// A node that is down need not respond if all its neighbours respond in its place. A third data
+// center may have logged or coordinated a write for the same clients, or told them of its own
+// writes. So its nodes are asked too, unless they are all unreachable.
 
 import type { Clock } from '../../../base/host/host.ts';
 import {
@@ -50,7 +51,7 @@ export class ReadableWrites {
 
   /** Whether the data center has left the cluster, or has been given up. */
   get isGone(): boolean {
-    return this.#listNodes().own.length === 0;
+    return this.#listNodesIn(this.#dataCenter).length === 0;
   }
 
   /** Asks all nodes again. */
@@ -60,20 +61,21 @@ export class ReadableWrites {
     const down = others.filter((node) => {
       return servers.findFarDataCenter(node) === undefined && !reachable.includes(node);
     });
-    const { own, third } = this.#listNodes();
-    for (const node of own) void this.#ask(node, { dataCenter, down, isLogOnly: false });
-    for (const node of third) void this.#ask(node, { dataCenter, down, isLogOnly: true });
+    for (const node of this.#listDataCenters().flat()) void this.#ask(node, { dataCenter, down });
   }
 
-  /** Returns the nodes of the data center, and the reachable nodes of third data centers. */
-  #listNodes(): Record<'own' | 'third', readonly number[]> {
+  /** Returns the nodes of the data center, and of each third data center that is reachable. */
+  #listDataCenters(): number[][] {
     const { servers } = this.#dependencies;
-    const isOwn = (node: number) => servers.findFarDataCenter(node) === this.#dataCenter;
-    const isFar = (node: number) => servers.findFarDataCenter(node) !== undefined;
-    return {
-      own: servers.others.filter(isOwn),
-      third: servers.reachable.filter((node) => isFar(node) && !isOwn(node)),
-    };
+    const names = new Set(
+      servers.reachable.flatMap((node) => servers.findFarDataCenter(node) ?? []),
+    );
+    return [...names.add(this.#dataCenter)].map((name) => this.#listNodesIn(name));
+  }
+
+  #listNodesIn(dataCenter: string): number[] {
+    const { servers } = this.#dependencies;
+    return servers.others.filter((node) => servers.findFarDataCenter(node) === dataCenter);
   }
 
   async #ask(node: number, request: ReadLagRequest): Promise<void> {
@@ -92,22 +94,27 @@ export class ReadableWrites {
   }
 
   #advance(): void {
-    const { own, third } = this.#listNodes();
-    const reports = own.flatMap((node) => this.#reports.get(node) ?? []);
-    const [latest] = reports.toSorted((one, other) => other.askedMs - one.askedMs);
-    if (latest === undefined) return;
-    const findReadableMs = (node: number, covered: readonly number[]) => {
-      const report = this.#reports.get(node);
-      if (report === undefined) return NEVER;
-      return covered.every((each) => report.down.includes(each)) ? report.readableMs : NEVER;
-    };
-    const { down } = latest;
     const untilMs = Math.min(
-      ...own.filter((node) => !down.includes(node)).map((node) => findReadableMs(node, down)),
-      ...third.map((node) => findReadableMs(node, [])),
+      ...this.#listDataCenters().map((nodes) => this.#findReadableMs(nodes)),
     );
     if (untilMs <= this.untilMs) return;
     this.untilMs = untilMs;
     this.#onProgress();
+  }
+
+  /** Returns the time before which the writes of all these nodes of a data center are readable. */
+  #findReadableMs(nodes: readonly number[]): number {
+    const reports = nodes.flatMap((node) => this.#reports.get(node) ?? []);
+    const [latest] = reports.toSorted((one, other) => other.askedMs - one.askedMs);
+    if (latest === undefined) return NEVER;
+    const { down } = latest;
+    const times = nodes
+      .filter((node) => !down.includes(node))
+      .map((node) => {
+        const report = this.#reports.get(node);
+        if (report === undefined) return NEVER;
+        return down.every((each) => report.down.includes(each)) ? report.readableMs : NEVER;
+      });
+    return Math.min(...times);
   }
 }

@@ -207,6 +207,40 @@ test('a message waits for the replicas whose hints a neighbour takes over', asyn
   await reader.expectAll();
 });
 
+test('a message follows the writes of a third data center', async () => {
+  const sim = await start({ sites: { east: 1, west: 1, north: 1 } });
+  const reader = await subscribe(sim);
+  await writePages(sim, 'n1');
+  await publishKeys(sim, 'n3');
+  await reader.expectAll();
+});
+
+for (const [what, names] of Object.entries({ 'a node of it': ['n1'], it: ['n1', 'n2'] })) {
+  test(`a message does not wait for a third data center if ${what} stays down`, async () => {
+    const sim = await start({ sites: { east: 2, west: 1, north: 1 } });
+    await sim.cutOff(names, 'crash');
+    const reader = await subscribe(sim);
+    await writeWords(sim, 'n4');
+    await publishKeys(sim, 'n4');
+    await reader.expectAll();
+  });
+}
+
+test('the repair after a crash ends although a key is written all the time', async () => {
+  const sim = await start();
+  const reader = await subscribe(sim);
+  await writeWords(sim, 'n2');
+  const writer = sim.cluster.connect('n2');
+  await sim.cutOff(['n1', 'n5'], 'crash');
+  await publishKeys(sim, 'n3');
+  for (let elapsedMs = 0; reader.told.length === 0; elapsedMs += 20) {
+    ok(elapsedMs < WAIT_MS, 'the messages are still held');
+    void writer.send('SET', 'hot', elapsedMs);
+    await sim.world.runFor(20);
+  }
+  await reader.expectAll();
+});
+
 test('a rolling restart disconnects nobody, and needs no repair', async () => {
   const sim = await start();
   const reader = await new Reader(sim, 'n4').send(['SUBSCRIBE', 'changed']);
@@ -282,6 +316,22 @@ test('the events of an eviction and an expiry follow their writes', async () => 
   await sim.world.runFor(15_000);
   deepEqual(found, []);
   deepEqual(events, new Set(['__keyevent@0__:evicted', '__keyevent@0__:expired']));
+});
+
+test('the event of an eviction follows its write with each-quorum', async () => {
+  const sizeLimit = { bytes: 1_000_000, policy: 'allkeys-lru', samples: 5 } as const;
+  const keyspace = { sizeLimit, w: 'each-quorum' } as const;
+  const sim = await start({ sites: { east: 3, west: 1 }, keyspace }, 'Ee');
+  await writeWords(sim, 'n1');
+  const subscriber = sim.cluster.connect('n4');
+  const reader = sim.cluster.connect('n4');
+  await sim.world.settle(subscriber.send('SUBSCRIBE', '__keyevent@0__:evicted'));
+  const values: Value[] = [];
+  subscriber.onPush = async (push) => void values.push(await reader.send('GET', String(push[2])));
+  const large = createNoise(0, 3 * PAGE_BYTES);
+  for (const key of KEYS) await sim.put('n1', `large:${key}`, large, 'local-quorum');
+  await sim.world.runFor(15_000);
+  deepEqual(new Set(values), new Set([null]));
 });
 
 for (const mode of [[], ['BCAST']]) {
