@@ -210,6 +210,24 @@ for (const [type, write, restored] of [
   }
 }
 
+test('the events of a RENAME in separate steps precede later events of the target', async () => {
+  const s = await start(6, {
+    ...withEvents,
+    keyspaces: [{ ...DEFAULT_KEYSPACE, partition: 'slots' }],
+  });
+  const holders = s.cluster.holders('0/to:key');
+  const [writer = '', deleter = ''] = s.cluster.names.filter((name) => !holders.includes(name));
+  await s.run(writer, 'SET from:key 1');
+  await s.world.runFor(DELIVERY_MS);
+  const subscribers = await subscribe(s, 'PSUBSCRIBE __keyspace@0__:*', [deleter]);
+  for (const holder of holders) s.world.network.setLink(holder, writer, { delayMsMin: 100 });
+  const renaming = s.cluster.connect(writer).send('RENAME', 'from:key', 'to:key');
+  while ((await s.run(deleter, 'EXISTS to:key')) === 0) await s.world.runFor(5);
+  equal(await s.run(deleter, 'DEL to:key'), 1);
+  equal(await s.world.settle(renaming), 'OK');
+  deepEqual(await collect(s, subscribers), [['rename_from', 'rename_to', 'del']]);
+});
+
 test('the expiry of a key precedes the next SET, although its reporter lags', async () => {
   for (let count = 0; count < 12; count++) {
     const key = `key${keyCount++}`;
