@@ -187,12 +187,14 @@ class HeapGovernor {
   readonly #policy: Policy;
   /** The policy for light traffic. It sizes the young generation and says when marking starts. */
   readonly #lightPolicy: Policy;
-  // V8 also collects on its own, so the two fields below are the lowest sizes seen since a
+  // V8 also collects on its own, so the three fields below are the lowest sizes seen since a
   // collection.
   /** Bytes of buffers that survived the last collection. */
   #survivingBytes = Number.POSITIVE_INFINITY;
   /** Bytes of buffers and old objects that survived the last full collection. */
   #liveBytes = Number.POSITIVE_INFINITY;
+  /** The part of these bytes that is in old objects. */
+  #liveOldBytes = Number.POSITIVE_INFINITY;
   #nextMarkingMs = 0;
   /** The marking in progress, with the lowest size of the buffers since it started. */
   #marking: { readonly endMs: number; bufferBytes: number } | undefined;
@@ -229,14 +231,16 @@ class HeapGovernor {
     this.#survivingBytes = Math.min(this.#survivingBytes, bufferBytes);
     const retainedBytes = this.#survivingBytes + heap.oldBytes;
     this.#liveBytes = Math.min(this.#liveBytes, retainedBytes);
+    this.#liveOldBytes = Math.min(this.#liveOldBytes, heap.oldBytes);
     const isMarking = this.#reviewMarking(bufferBytes, nowMs);
     if (!isMarking && bufferBytes - this.#survivingBytes > current.youngBytes) {
       this.#collectYoung();
       return;
     }
-    // A heap with many connections or subscriptions takes longer to mark, so it gets more room.
+    // A heap with many connections or large indexes takes longer to mark, so it gets more room. Only
+    // live objects count for that, or the garbage would raise its own limit.
     const fillOf = (allowedBytes: number) => {
-      return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, heap.oldBytes / 3);
+      return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, this.#liveOldBytes / 3);
     };
     const allowedBytes = nowMs < this.#lullEndMs ? oldBytes : current.oldBytes;
     if (fillOf(oldBytes) > OVERDUE_FACTOR && hasHeapFlags()) this.#collectAll();
@@ -289,6 +293,7 @@ class HeapGovernor {
   #noteFullCollection(): void {
     this.#marking = undefined;
     this.#liveBytes = Number.POSITIVE_INFINITY;
+    this.#liveOldBytes = Number.POSITIVE_INFINITY;
   }
 
   startMarking(): void {
