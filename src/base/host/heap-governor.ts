@@ -237,8 +237,8 @@ class HeapGovernor {
       this.#collectYoung();
       return;
     }
-    // A heap with many connections or large indexes takes longer to mark, so it gets more room. Only
-    // live objects count for that, or the garbage would raise its own limit.
+    // A heap with many connections or large indexes takes longer to mark, so it gets more room.
+    // Only live objects count for that, or the garbage would raise its own limit.
     const fillOf = (allowedBytes: number) => {
       return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, this.#liveOldBytes / 3);
     };

@@ -8,7 +8,7 @@ import { SearchFixture, toBlob, toHash, toJson } from '../../../test/support/sea
 const VECTOR = 'VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2';
 const STARTS = ['', 'a'.repeat(127), 'a'.repeat(128), 'b'.repeat(200), 'я'.repeat(5_000)];
 
-test('each page of SORTBY has the order of the whole values', () => {
+test('each page of SORTBY has the order of the whole values', async () => {
   const text = fc.tuple(fc.constantFrom(...STARTS), fc.nat(20)).map((parts) => parts.join(''));
   const input = fc.record({
     texts: fc.array(text, { maxLength: 30 }),
@@ -48,7 +48,7 @@ test('each page of SORTBY has the order of the whole values', () => {
       expected.map(({ bytes }) => bytes.toString('latin1')),
     );
   });
-  fc.assert(property, { numRuns: 300, seed: 1 });
+  await fc.assert(property, { numRuns: 300, seed: 1 });
 });
 
 test('only long texts that begin alike are read, and only those of the page are kept', (t) => {

@@ -23,7 +23,7 @@ import { allocateVector, type Vector } from './vectors.ts';
 
 /** A change of the rules for words must change it too, so that indexes are built again. */
 const FORMAT = 3;
-/** A shorter value of an earlier format was not cut: folding shrinks a letter to a third at most. */
+/** No earlier format has cut a shorter value: folding shrinks a letter to a third at most. */
 const UNCUT_BYTES_MAX = Math.floor(4_096 / 3);
 const FINAL_SIGMA = encodeUtf8('ς');
 /** Encoding a chunk of this size takes a few milliseconds. */

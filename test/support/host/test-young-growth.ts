@@ -1,5 +1,5 @@
-// A program for heap-governor.test.ts. It allocates objects that survive, as loading modules does,
-// and prints the size of the young generation in MiB: before the governor starts, and with it.
+// A program for heap-governor.long.test.ts. It allocates objects that survive, as loading modules
+// does, and prints the size of the young generation in MiB: before the governor, and with it.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getHeapSpaceStatistics } from 'node:v8';

@@ -1,4 +1,4 @@
-// Counts the keys that a query returns as used, so that eviction keeps them like keys that are read.
+// Counts the keys that a query returns as used, so that eviction treats a query like a read.
 
 import { toBytes } from '../../../base/byte-text.ts';
 import { forEachRange, type Steps } from '../../../parts/datatypes/steps.ts';

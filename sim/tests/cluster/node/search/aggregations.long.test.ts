@@ -112,7 +112,7 @@ test('cursors are limited for each user and index, and idle cursors make room', 
   await openCursor(CURSOR);
 });
 
-test('a user that fills its memory for cursors leaves some to other indexes and users', async () => {
+test('abandoned cursors leave memory to other indexes and users', async () => {
   const limits = { repliesBytesMax: 2 * 1024 * 1024 };
   const { send, openCursor, setRules } = await begin({ server: { limits } });
   await setRules('~*');
