@@ -4,7 +4,7 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
 import { sumOf } from '../../../../src/base/lists/sums.ts';
-import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
+import { ACTIVE_ACTIVE, DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
 import { PageScenario } from '../../../scenarios/test-page-scenario.ts';
 
 const SECOND = { ...DEFAULT_KEYSPACE, name: 'second', number: 1 as KeyspaceNumber };
@@ -199,4 +199,27 @@ test('a MOVE moves a busy key into a keyspace with a default expiry', async () =
   const writing = write();
   equal(await s.send('n2', 'MOVE', 'k', 1), 1);
   await s.world.settle(writing);
+});
+
+test('a MOVE from an active-active keyspace keeps what is added while it copies', async () => {
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, ...ACTIVE_ACTIVE }, SECOND];
+  const s = await PageScenario.begin(3, { keyspaces });
+  const members = Array.from({ length: 20 }, (_, index) => `member${index}`);
+  await s.send('n1', 'SADD', 'k', 'first');
+  const write = async () => {
+    const client = s.cluster.connect('n1');
+    for (const member of members) await client.send('SADD', 'k', member);
+  };
+  const writing = write();
+  equal(await s.send('n2', 'MOVE', 'k', 1), 1);
+  await s.world.settle(writing);
+  const found = [];
+  for (const database of [0, 1])
+    found.push(
+      await s.sendAll('n3', [
+        ['SELECT', database],
+        ['SMEMBERS', 'k'],
+      ]),
+    );
+  deepEqual(found.flat().sort(), ['first', ...members].sort());
 });

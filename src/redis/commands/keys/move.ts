@@ -12,13 +12,16 @@ import { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { descends, type VersionVector } from '../../../dynamo/causality/version-vector.ts';
+import { keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import type { Call, Transaction } from '../call.ts';
 import { isError, type Reply } from '../replies/reply.ts';
 import { readNewest } from './dump.ts';
 import {
+  ATTEMPTS_MAX,
   IN_TRANSACTION,
   NOT_UNDONE,
+  TOO_BUSY,
   toTransferred,
   type WrittenCopy,
   writeCopy,
@@ -39,7 +42,13 @@ export async function moveKey(call: Call, keyspace: KeyspaceNumber): Promise<Rep
   const present = await readNewest(new KeyAccess({ ...call, keyspace }, 'none'), key);
   if (present !== undefined) return 'refused' in present ? present.refused : 0;
   assert(call.keys.runWithLateEvent !== undefined, 'transactions are not nested');
-  return await call.keys.runWithLateEvent({ keyspace, key }, () => new Move(call, keyspace).run());
+  return await call.keys.runWithLateEvent({ keyspace, key }, async () => {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const reply = await new Move(call, keyspace).run();
+      if (reply !== TOO_BUSY) return reply;
+    }
+    return TOO_BUSY;
+  });
 }
 
 class Move {
@@ -95,10 +104,19 @@ class Move {
       if ('refused' in written) return written.refused;
       this.#copy = { ...written, sourceContext: live.context };
     }
+    if (await this.#hasChangedUnlocked(live.context)) return TOO_BUSY;
     transaction.checkActive();
     await source.write(this.#key, { kind: 'delete' });
     source.publish('move_from', this.#key);
     return 1;
+  }
+
+  /** The mergeable commands of an active-active keyspace ignore the lock of the source. */
+  async #hasChangedUnlocked(context: VersionVector): Promise<boolean> {
+    const { environment, keyspace } = this.#call;
+    if (!keyspaceAt(environment.node.keyspaces, keyspace)?.isActiveActive) return false;
+    const current = await new KeyAccess(this.#call, 'none').read(this.#key);
+    return current.kind === 'no-answer' || !descends(context, current.context);
   }
 
   /** Returns false if another client has written or removed the copy, or if the delete fails. */

@@ -38,9 +38,9 @@ export const IN_TRANSACTION = error(
   'ERR a transaction or script cannot use a key of another database (Send this command ' +
     'separately.) [BAD_OPTION]',
 );
-const TOO_BUSY = error('TRYAGAIN the key changes too often: it was not moved');
+export const TOO_BUSY = error('TRYAGAIN the key changes too often: it was not moved');
 /** Maximum number of attempts to move a source key that keeps changing. */
-const ATTEMPTS_MAX = 100;
+export const ATTEMPTS_MAX = 100;
 
 /** The write of the target of a RENAME, and the value that the target had before the command. */
 interface TargetWrite {

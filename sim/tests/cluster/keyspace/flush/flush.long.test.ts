@@ -206,7 +206,7 @@ test('a flush that starts while another waits for the disk drops no later write'
   assert.deepEqual(await scenario.found(), ['key-0 = new']);
 });
 
-test('after a flush beside writers of large sets, the listed keys are those that exist', async () => {
+test('after a flush beside writers of large sets, only existing keys are listed', async () => {
   const s = await PageScenario.begin(3);
   const keys = Array.from({ length: 30 }, (_, index) => `set:${index}`);
   const members = Array.from({ length: 40 }, (_, index) => String(index).padEnd(70, '.'));
