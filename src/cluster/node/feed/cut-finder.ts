@@ -1,5 +1,7 @@
 // Finds the cut at which one pass of an urgent reader reads its keys. The first listing of the pass
 // samples the logs, so a cut usually costs no further message (cut-choice.ts).
+//
+// While no key of the reader changes, its last cut remains right, and its passes need no samples.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type {
@@ -16,6 +18,12 @@ export const CUT_EXPIRED = new KvorumError(
   'Try again. If the error persists, load fewer documents, write more slowly, or raise --memory.',
 );
 
+/**
+ * After this many rounds without a change, the passes try to keep the cut. The first change then
+ * costs a further round, so it must be unlikely.
+ */
+const QUIET_ROUNDS_MIN = 4;
+
 /** A state of a keyspace that has each logged transaction as a whole or not at all. */
 export interface Cut {
   readonly groups: readonly GroupCut[];
@@ -27,6 +35,7 @@ export interface Cut {
 export interface SampledRound {
   readonly logs: Iterable<LogSample>;
   readonly floors: Positions;
+  readonly hasChanges: boolean;
   /** Whether a transaction across groups may have changed a key of the reader. */
   readonly needsTransactions: boolean;
 }
@@ -39,6 +48,12 @@ export class CutFinder {
   isWanted = false;
   #previous: readonly GroupPosition[] | undefined;
   #beforePrevious: readonly GroupPosition[] | undefined;
+  /** The cut of the last round, and the number of rounds since the last change. */
+  #quiet: { readonly groups: Cut['groups']; readonly count: number } | undefined;
+
+  get mayKeepCut(): boolean {
+    return (this.#quiet?.count ?? 0) >= QUIET_ROUNDS_MIN;
+  }
 
   /** The positions after which the next samples must have all transactions. */
   get transactionsAfter(): readonly GroupPosition[] | undefined {
@@ -55,8 +70,18 @@ export class CutFinder {
     this.beginPass({ isWanted: false });
   }
 
+  /** Call it when any pass lists a key, and when the reader wants other keys. */
+  noteChange(): void {
+    this.#quiet = undefined;
+  }
+
+  /** Takes the last cut again, after a listing without changes. */
+  keepCut(floors: Positions): void {
+    this.cut = this.#quiet && { groups: this.#quiet.groups, floors };
+  }
+
   /** Chooses the cut, unless that takes a further round. Rounds must not overlap. */
-  takeRound({ logs: samples, floors, needsTransactions }: SampledRound): void {
+  takeRound({ logs: samples, floors, hasChanges, needsTransactions }: SampledRound): void {
     const logs = selectLongestLogs(samples);
     const hasTransactions =
       this.#beforePrevious !== undefined && logs.every(({ isComplete }) => isComplete);
@@ -66,6 +91,8 @@ export class CutFinder {
     } else if (hasTransactions) {
       this.cut = { groups: chooseCut(logs, this.#previous as GroupPosition[]), floors };
     } else this.cut = undefined;
+    const count = (this.#quiet?.count ?? 0) + 1;
+    this.#quiet = hasChanges ? undefined : this.cut && { groups: this.cut.groups, count };
     this.#beforePrevious = this.#previous;
     // A round may lack the only member that still has the log of a former group.
     this.#previous = mergePositions(this.#previous ?? [], ends);

@@ -119,6 +119,7 @@ export class FeedStep {
   async *run(isStart: boolean): AsyncGenerator<StepEvent> {
     const { listing, reason } = await this.#listOrReset(isStart);
     const { cuts } = this.#selection;
+    if (reason !== undefined || hasListedChanges(listing)) cuts?.noteChange();
     if (reason !== undefined || cuts?.cut === undefined) cuts?.abandon();
     this.#participants.cut = cuts?.cut;
     if (reason !== undefined) yield { kind: 'reset', reason };
@@ -172,11 +173,19 @@ export class FeedStep {
   async #listAndChooseCut(cuts: CutFinder): Promise<ChangeListing> {
     const { map } = this.#participants.context;
     const hasOneGroup = map.memberCount <= map.keyspace(this.cursor.keyspace).n;
+    const floors = this.cursor.positions;
+    if (cuts.mayKeepCut) {
+      const listing = await this.#list(LISTED_KEYS_MAX);
+      if (!hasListedChanges(listing)) {
+        cuts.keepCut(floors);
+        return listing;
+      }
+    }
     for (let round = 1; ; round++) {
       const listing = await this.#list(LISTED_KEYS_MAX, cuts);
-      const hasChanges = listing.keys.length > 0 || listing.next !== undefined;
+      const hasChanges = hasListedChanges(listing);
       const needsTransactions = hasChanges && !hasOneGroup;
-      cuts.takeRound({ logs: listing.logs, floors: this.cursor.positions, needsTransactions });
+      cuts.takeRound({ logs: listing.logs, floors, hasChanges, needsTransactions });
       if (cuts.cut !== undefined || round === SAMPLING_ROUNDS_MAX) return listing;
     }
   }
@@ -300,6 +309,10 @@ function findVisibleEnd(
   if (next?.after === undefined || mayRead(next.after)) return next;
   const after = keys.findLast(({ slot, key }) => slot === next.slot && mayRead(key))?.key;
   return after !== undefined || next.slot > from.slot ? { slot: next.slot, after } : next;
+}
+
+function hasListedChanges({ keys, next }: ChangeListing): boolean {
+  return keys.length > 0 || next !== undefined;
 }
 
 function toChangedKey(key: Buffer): ChangedKey {

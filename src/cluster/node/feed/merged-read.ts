@@ -69,7 +69,9 @@ export function hasCompleteMajority(participants: Participants, read: KeyRead): 
 export function hasCompletePrimaries({ context, scope }: Participants, read: KeyRead): boolean {
   const { slot } = read.changed;
   const primaries = context.view.primaries(context.view.keyspace(scope.keyspace, slot), slot);
-  return primaries.filter((member) => isComplete(read, member)).length >= majority(primaries.length);
+  return (
+    primaries.filter((member) => isComplete(read, member)).length >= majority(primaries.length)
+  );
 }
 
 function isComplete({ copies }: KeyRead, member: MemberIndex): boolean {
@@ -151,7 +153,7 @@ async function fetchCopies(participants: Participants, all: readonly KeyRead[]) 
 }
 
 function createRequest(
-  { cut, scope }: Participants,
+  { context, cut, scope }: Participants,
   reads: readonly KeyRead[],
   member: MemberIndex,
 ): FeedRequest {
@@ -164,8 +166,10 @@ function createRequest(
     return { slot, key, needsValue: needsValue(read) };
   });
   if (cut === undefined) return { ...scope, kind: 'feed-read-versions', keys };
-  const { floors, groups } = cut;
-  return { ...scope, kind: 'feed-read-at-cut', keys, groups, floor: floors.get(member) };
+  // Only during a migration does a member get the writes of other groups.
+  const isMigrating = context.map.topology.placement.moving !== undefined;
+  const groups = cut.groups.filter(({ members }) => isMigrating || members.includes(member));
+  return { ...scope, kind: 'feed-read-at-cut', keys, groups, floor: cut.floors.get(member) };
 }
 
 /** Returns the reads before `end`, but so few that their objects can be written back at once. */

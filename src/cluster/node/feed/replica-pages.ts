@@ -20,7 +20,13 @@ import { pagesOfHead } from '../../../parts/datatypes/head.ts';
 import { childPagesOf } from '../../../parts/datatypes/tree/node.ts';
 import type { PageNumber } from '../../../parts/datatypes/tree/pages.ts';
 import type { ChangedKey } from './change-listing.ts';
-import { hasCompleteMajority, hasCompletePrimaries, type KeyRead, type ReadOptions, readMerged } from './merged-read.ts';
+import {
+  hasCompleteMajority,
+  hasCompletePrimaries,
+  type KeyRead,
+  type ReadOptions,
+  readMerged,
+} from './merged-read.ts';
 import type { Participants } from './participants.ts';
 
 /** This many pages of the usual size fill one reply. */

@@ -86,6 +86,7 @@ export class IndexFollower {
     const own = this.#indexes.size === 0 ? cursor : this.passedCursor;
     this.#cursor = own && cursor && takeOlderCursor(own, cursor);
     this.generation += 1;
+    this.#cuts.noteChange();
     this.#indexes.add(index);
     this.#knownRoutes = undefined;
   }
@@ -133,6 +134,7 @@ export class IndexFollower {
 
   /** Reads keys whose changes the cursor does not show. Rejects like runPass(). */
   async reread(keys: readonly string[], checkActive: () => void): Promise<void> {
+    this.#cuts.noteChange();
     const routes = this.#routes;
     const visit = (key: string, content: KeyContent) =>
       this.#run(this.#apply(routes, key, content));

@@ -147,7 +147,6 @@ export class LogHistory {
       const transaction = transactions.get(key);
       this.#recordItem(item, { key: nameKey(keyspace, key), group: name, transaction });
     }
-    if (transactions !== undefined) this.#versions.reportUsage();
   }
 
   /**
@@ -174,6 +173,7 @@ export class LogHistory {
     const positions = new Map(cut.map((each) => [nameOfGroup(each), each.position]));
     const included = new Set<TransactionId | undefined>(cut.flatMap((each) => each.included));
     return (at, stored) => {
+      if (stored !== undefined && stored.sequence <= floor) return stored;
       const key = nameKey(keyspace, `${at.slot}:${at.key.toString('latin1')}`);
       let version = stored;
       const replacements = this.#versions.listFor(key);

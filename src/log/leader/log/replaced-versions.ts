@@ -12,6 +12,8 @@ const BYTES_MAX = 64 * 1024 * 1024;
 const OVERHEAD_BYTES = 256;
 /** Forgetting many versions at once is much cheaper than forgetting them one by one. */
 const KEPT_SHARE = 7 / 8;
+/** Each report resizes the block cache. */
+const REPORTED_STEP_BYTES = 128 * 1024;
 
 const NO_REPLACEMENTS: readonly Replacement[] = [];
 
@@ -39,6 +41,7 @@ export class ReplacedVersions {
   readonly #byKey = new Map<string, Replacement[]>();
   readonly #all: Replacement[] = [];
   #bytes = 0;
+  #reportedBytes = 0;
 
   constructor(memory: MemoryBudget) {
     this.#memory = memory;
@@ -52,7 +55,6 @@ export class ReplacedVersions {
     return this.#byKey.get(key) ?? NO_REPLACEMENTS;
   }
 
-  /** Call reportUsage() after a series of calls. */
   add(replacement: Replacement): void {
     const earlier = this.#byKey.get(replacement.key);
     // An entry may be applied again after a failure.
@@ -62,14 +64,16 @@ export class ReplacedVersions {
     this.#all.push(replacement);
     this.#bytes += measure(replacement);
     if (this.#bytes > this.bytesMax) this.#shrinkTo(KEPT_SHARE * this.bytesMax);
+    if (Math.abs(this.#bytes - this.#reportedBytes) >= REPORTED_STEP_BYTES) this.#reportUsage();
   }
 
   clear(): void {
     this.#shrinkTo(0);
-    this.reportUsage();
+    this.#reportUsage();
   }
 
-  reportUsage(): void {
+  #reportUsage(): void {
+    this.#reportedBytes = this.#bytes;
     this.#memory.setUsage('replaced-versions', this.#bytes);
   }
 

@@ -9,7 +9,11 @@ import type { Steps } from '../../../../../src/parts/datatypes/steps.ts';
 import { REQUEST_MS } from '../../../../cluster/cluster.ts';
 import type { Value, Word } from '../../../../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
-import { beginSearch, holdRequests } from '../../../../scenarios/test-search-scenario.ts';
+import {
+  beginSearch,
+  holdRequests,
+  UPKEEP_MS,
+} from '../../../../scenarios/test-search-scenario.ts';
 
 const PADDING = '.'.repeat(3_000);
 /** Only the documents have the field `copy`, which equals `size`. */
@@ -164,6 +168,18 @@ for (const size of [3, 6]) {
     equal(await countRequests(CUT_RELEASE), await countRequests(CUT_RELEASE - 1));
   });
 }
+
+test('an idle index keeps its cut, until a pass without a query finds a change', async (t) => {
+  const { scenario, world, nodeOf, queryAround } = await beginAccounts(t, 6);
+  for (let count = 0; count < 5; count++) await scenario.send('n2', ...LOAD);
+  const { mock } = t.mock.method(nodeOf('n2').feed.member, 'respond');
+  const hasSampled = () => mock.calls.some((call) => call.arguments[0].kind === 'feed-list-logs');
+  deepEqual(await queryAround(() => scenario.sendAll('n1', transfer(10))), rowsOf(1, 2));
+  equal(hasSampled(), false);
+  await world.runFor(UPKEEP_MS);
+  deepEqual(await scenario.send('n2', ...LOAD), rowsOf(-9, 12));
+  equal(hasSampled(), true);
+});
 
 test('a node keeps versions only of indexed keys, and only while there are queries', async (t) => {
   const { scenario, world, find } = await beginSearch(1);
