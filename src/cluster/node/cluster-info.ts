@@ -8,6 +8,7 @@ import {
   SLOT_COUNT,
   type Slot,
 } from '../../base/ids.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { coordinators } from '../../dynamo/protocol/fallbacks.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
@@ -56,7 +57,7 @@ export class LiveClusterInfo implements ClusterInfo {
   status(): ClusterStatus {
     const map = this.#map;
     const owners = ownedRanges(map);
-    const served = owners.reduce((sum, range) => sum + range.to - range.from + 1, 0);
+    const served = sumOf(owners, (range) => range.to - range.from + 1);
     return {
       clusterId: map.topology.clusterId,
       clusterUuid: this.#sources.identity.uuid,

@@ -1,6 +1,7 @@
 // Turns the counters of this node into the rates and the utilization that its heartbeats carry.
 
 import type { Clock } from '../../base/host/host.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import type { Load } from '../../dynamo/membership/gossip-message.ts';
 
 /** Time constant for smoothing the utilization: short pauses vanish, sustained load shows. */
@@ -67,7 +68,7 @@ export class LoadMeter {
   /** Rounds up, so that a single rejection shows. */
   #measureRejectionRate(nowMs: number): number {
     this.#rejections = this.#rejections.filter(({ toMs }) => nowMs - toMs < REJECTION_WINDOW_MS);
-    const count = this.#rejections.reduce((sum, each) => sum + each.count, 0);
+    const count = sumOf(this.#rejections, (each) => each.count);
     const windowMs = nowMs - (this.#rejections[0]?.fromMs ?? nowMs);
     return Math.ceil((1_000 * count) / Math.max(REJECTION_WINDOW_MS_MIN, windowMs));
   }

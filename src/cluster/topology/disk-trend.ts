@@ -4,6 +4,7 @@
 // The rate of growth is the lower of those in two consecutive periods. So a single jump, as from a
 // short import or a late estimate of dead data, forecasts nothing.
 
+import { sumOf } from '../../base/lists/sums.ts';
 import type { Load } from '../../dynamo/membership/gossip-message.ts';
 
 /** `load` counts dead data as free space, if the member has reported it. */
@@ -69,7 +70,7 @@ export function updateDiskTrend(
     return { full, fullLater: full + perMs * leadMs, leftMs };
   });
   const meanOf = (field: 'full' | 'fullLater') => {
-    return disks.reduce((sum, disk) => sum + disk[field] / disks.length, 0);
+    return sumOf(disks, (disk) => disk[field] / disks.length);
   };
   return {
     samples,

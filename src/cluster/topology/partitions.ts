@@ -8,6 +8,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import { haveSameSlots, ownersIn } from '../../dynamo/ring/ring.ts';
 import type { Layout } from './layout.ts';
@@ -249,7 +250,7 @@ function chooseHomes(planned: PlacedTopology): Homes {
     });
     const ring = next.ringTableOf(keyspace);
     const candidates = planned.spans.map(({ fromSlot: slot }) => {
-      const cost = ring.primaries(slot).reduce((sum, each) => sum + (costs[each] as number), 0);
+      const cost = sumOf(ring.primaries(slot), (each) => costs[each] as number);
       return { slot, cost };
     });
     const { slot } = candidates.reduce((best, each) => (each.cost < best.cost ? each : best));

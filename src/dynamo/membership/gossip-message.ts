@@ -42,6 +42,7 @@ import {
   readMany,
   varintBytes,
 } from '../../base/bytes.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 
 export type GossipMessage =
   | {
@@ -222,7 +223,7 @@ export function stampBytes({ member, generation, version }: Stamp): number {
 }
 
 export function heartbeatBytes(heartbeat: Heartbeat): number {
-  return entriesOf(heartbeat).reduce((sum, entry) => sum + entryBytes(entry), 0);
+  return sumOf(entriesOf(heartbeat), (entry) => entryBytes(entry));
 }
 
 function entryBytes(entry: Heartbeat): number {

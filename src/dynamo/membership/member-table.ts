@@ -7,6 +7,7 @@
 // Gossip never adds members: heartbeats of unknown nodes are ignored.
 
 import { assert } from '../../base/assert.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import {
   gapBetween,
   type Heartbeat,
@@ -155,7 +156,7 @@ export class MemberTable {
     }
     // Wanted stamps get at most half of the bytes, so that there is always room for heartbeats.
     const wanted = this.#mostOutOfDate(wants, this.#bytesMax / 2, stampBytes).map(stampOf);
-    const pending = wanted.reduce((sum, stamp) => sum + stampBytes(stamp), 0);
+    const pending = sumOf(wanted, (stamp) => stampBytes(stamp));
     return {
       wanted,
       heartbeats: this.#mostOutOfDate(news, this.#bytesMax - pending, heartbeatBytes),

@@ -9,6 +9,7 @@
 import { printable } from '../../base/byte-text.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Jobs, Log } from '../../base/host/host.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Dot } from '../causality/dot.ts';
 import { BUILT_IN_FUNCTIONS } from './built-in-functions.ts';
@@ -98,7 +99,7 @@ export class Merger {
   #run(task: MergeTask): MaybePromise<MergeOutcome> {
     const { name, module, limitMs } = task.rule;
     if (module !== undefined) return this.#runCached(task, module, limitMs);
-    const bytes = task.inputs.reduce((sum, { value }) => sum + value.length, 0);
+    const bytes = sumOf(task.inputs, ({ value }) => value.length);
     if (bytes <= SYNC_MERGE_BYTES_MAX) return mergedByBuiltIn(name, task.inputs);
     return this.#runCached(task, name, BUILT_IN_LIMIT_MS);
   }

@@ -7,6 +7,8 @@
 // A command is allowed if the user's root permissions, or one selector, allow it together with all
 // of its keys. Names, patterns and passwords are byte strings, with one character per byte.
 
+import { sumOf } from '../../base/lists/sums.ts';
+
 /**
  * A user as stored in the topology. `rules` are its ACL SETUSER words; undefined if the user was
  * deleted.
@@ -40,7 +42,7 @@ export function markDeletions(
 
 /** Returns the size of the names and rules, to which DEFINITIONS_BYTES_MAX applies. */
 export function countRuleBytes(records: readonly UserRecord[]): number {
-  return records.reduce((sum, { name, rules = '' }) => sum + name.length + rules.length, 0);
+  return sumOf(records, ({ name, rules = '' }) => name.length + rules.length);
 }
 
 export interface User {

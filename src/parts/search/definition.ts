@@ -8,6 +8,7 @@
 // No field can begin with these words, because ADD is not a type.
 
 import { toBytes } from '../../base/byte-text.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import { SCHEMA_RELEASE, SEARCH_RELEASE } from '../../base/release.ts';
 import {
   abbreviate,
@@ -71,7 +72,7 @@ interface IndexOptions {
 
 /** `words` are the arguments after FT.CREATE. */
 export function parseDefinition(words: readonly Buffer[]): IndexDefinition {
-  if (words.reduce((bytes, word) => bytes + word.length + 1, 0) > DEFINITION_BYTES_MAX) {
+  if (sumOf(words, (word) => word.length + 1) > DEFINITION_BYTES_MAX) {
     refuse(`ERR the definition of an index is limited to ${DEFINITION_BYTES_MAX} bytes`);
   }
   const reader = new OptionReader(words);

@@ -1,6 +1,7 @@
 // Parses the arguments of FT.SEARCH: the query, and the options that select, order and shape its
 // results.
 
+import { sumOf } from '../../base/lists/sums.ts';
 import { type IndexDefinition, readLanguage } from './definition.ts';
 import { createCircle, findMetersPerUnit } from './locations.ts';
 import {
@@ -305,7 +306,7 @@ function parseColumns(
   words: readonly Buffer[],
   named: NamedColumns,
 ): Column[] {
-  if (words.reduce((bytes, word) => bytes + word.length, 0) > RETURN_BYTES_MAX) {
+  if (sumOf(words, (word) => word.length) > RETURN_BYTES_MAX) {
     refuseArgument('RETURN', `Expected at most ${RETURN_BYTES_MAX} bytes`);
   }
   const reader = new OptionReader(words);

@@ -2,6 +2,7 @@
 // slot are divided into runs: the blocks of each table, and equal parts of each memtable. A sample
 // consists of all entries of a few random runs, so every entry is equally likely to be in it.
 
+import { sumOf } from '../../base/lists/sums.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { SampledKey, SampleRequest } from './engine.ts';
 import type { Memtable } from './memtable/memtable.ts';
@@ -28,7 +29,7 @@ export async function sampleKeys(
   for (const bounds of boundsOfSample(request)) {
     for (const table of tables) sources.push(await runsOfTable(table, bounds));
   }
-  const total = sources.reduce((sum, { count }) => sum + count, 0);
+  const total = sumOf(sources, ({ count }) => count);
   const chosen = new Set<number>();
   while (chosen.size < Math.min(total, request.runs)) chosen.add(request.random.u32() % total);
   const runs: SampledKey[][] = [];

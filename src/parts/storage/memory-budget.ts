@@ -12,6 +12,7 @@
 // budget logs a warning when they leave no room for the cache.
 
 import type { Log } from '../../base/host/host.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
 
 const MIB = 1024 * 1024;
@@ -132,10 +133,7 @@ export class MemoryBudget {
     this.#cacheBytesNeeded = CACHE_PER_METADATA * bytes;
     // Hot keys and hot pages come and go, so they count with their limits.
     const hotBytes = this.totalBytes * (INDEX_SHARE + HOT_PAGES_SHARE_MIN);
-    const fixedBytes = ['jobs', 'tables'].reduce(
-      (sum, part) => sum + (this.#usage.get(part) ?? 0),
-      0,
-    );
+    const fixedBytes = sumOf(['jobs', 'tables'], (part) => this.#usage.get(part) ?? 0);
     const roomBytes = this.totalBytes * (1 - MEMTABLES_SHARE) - hotBytes - fixedBytes;
     const stepBytes = this.totalBytes * MEMTABLES_STEP_SHARE;
     const steps = (this.#cacheBytesNeeded - Math.max(0, roomBytes)) / stepBytes;

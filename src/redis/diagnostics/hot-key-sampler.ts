@@ -5,6 +5,7 @@
 // are evicted.
 
 import { type KeyspaceNumber, SLOT_COUNT } from '../../base/ids.ts';
+import { sumOf } from '../../base/lists/sums.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
 
 export interface SampledKey {
@@ -27,7 +28,7 @@ const SAMPLES_MIN = 8;
 export function sumFrequentKeys(keys: readonly SampledKey[]): SampledKey[] {
   const byName = Map.groupBy(keys, ({ keyspace, key }) => `${keyspace}:${key.toString('latin1')}`);
   const sums = Array.from(byName.values(), (equal) => {
-    return { ...(equal[0] as SampledKey), count: equal.reduce((sum, { count }) => sum + count, 0) };
+    return { ...(equal[0] as SampledKey), count: sumOf(equal, ({ count }) => count) };
   });
   return sums.filter(({ count }) => count >= SAMPLES_MIN);
 }

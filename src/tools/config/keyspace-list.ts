@@ -5,6 +5,7 @@ import { dirname, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { badOption } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import { sum } from '../../base/lists/sums.ts';
 import { BUILT_IN_FUNCTIONS } from '../../dynamo/merge/built-in-functions.ts';
 import { LIMIT_MS_DEFAULT, type MergeRule } from '../../dynamo/merge/merge-function.ts';
 import {
@@ -224,7 +225,7 @@ function parseReplication(
 
 export function countCopies(copies: number | Copies): number {
   if (typeof copies === 'number') return copies;
-  return Object.values(copies).reduce((sum, count) => sum + count, 0);
+  return sum(Object.values(copies));
 }
 
 function parseLimits(table: KeyspaceTable, n: number, where: Where): ObjectLimits {

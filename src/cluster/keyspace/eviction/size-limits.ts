@@ -9,6 +9,7 @@
 
 import type { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
@@ -390,7 +391,7 @@ export class SizeLimits implements Limits, SizeListener {
 
   #beginPoll(): (usages: readonly Usage[]) => void {
     this.#update();
-    const ledgers = this.#all.reduce((sum, keys) => sum + keys.ledgerCount, 0);
+    const ledgers = sumOf(this.#all, (keys) => keys.ledgerCount);
     const bytes = (this.#table?.bytes ?? 0) + this.#budget.usedBytes + ledgers * LEDGER_BYTES;
     this.#context.engine.memory.setUsage('eviction', bytes);
     const begun = this.#all.map((keys) => [keys, keys.beginExchange()] as const);

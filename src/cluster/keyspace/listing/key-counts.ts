@@ -3,6 +3,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { sum } from '../../../base/lists/sums.ts';
 import type { SlotSet } from '../../../base/slot-set.ts';
 import { countLocalKeys } from '../../../dynamo/local-data/local-keys.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
@@ -65,7 +66,7 @@ export async function countKeys(
     if (reportsUndecided(response)) throw UNDECIDED_TRANSACTION;
     throw countError('a node that seems alive did not respond');
   });
-  return (await Promise.all(counting)).reduce((sum, count) => sum + count, 0);
+  return sum(await Promise.all(counting));
 }
 
 /**

@@ -21,6 +21,7 @@
 
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { Digest } from '../../../parts/storage/engine-key.ts';
 
 export interface SlotPart {
@@ -85,7 +86,7 @@ export function toChunkPart(slot: Slot, items: Buffer): SlotPart {
 }
 
 export function encodeParts(parts: readonly SlotPart[]): Buffer {
-  const w = new ByteWriter(parts.reduce((sum, part) => sum + encodedBytesMax(part), 0));
+  const w = new ByteWriter(sumOf(parts, (part) => encodedBytesMax(part)));
   for (const part of parts) writePart(w, part);
   return w.view();
 }

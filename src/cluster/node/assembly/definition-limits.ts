@@ -1,5 +1,6 @@
 // Finds the kinds of definitions that have nearly used up their room in the topology.
 
+import { sumOf } from '../../../base/lists/sums.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
 import { countRuleBytes } from '../../../parts/access/user.ts';
@@ -13,7 +14,7 @@ type Definitions = Pick<PlacedTopology, 'consumers' | 'indexes' | 'libraries' | 
 export function findDefinitionLimits(topology: Definitions): HealthCondition[] {
   const { consumers = [], indexes = [], libraries = [], users = [] } = topology;
   const sizes = {
-    'function libraries': libraries.reduce((sum, { length }) => sum + length, 0),
+    'function libraries': sumOf(libraries, ({ length }) => length),
     'index definitions': countDefinitionBytes(indexes),
     users: countRuleBytes(users),
   };

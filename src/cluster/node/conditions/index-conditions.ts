@@ -4,6 +4,7 @@
 import { printable } from '../../../base/byte-text.ts';
 import { crc32 } from '../../../base/checksum.ts';
 import type { KvorumError } from '../../../base/errors.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { type IndexRecord, nameOfIndex } from '../../topology/index-records.ts';
 import { formatNames } from './condition.ts';
 import { describeReported, type OwnCondition } from './reported-conditions.ts';
@@ -38,7 +39,7 @@ export function findIndexFault(search: IndexSource): IndexFault | undefined {
     return { kind: 'index-full', records: overflowed.map(({ record }) => record) };
   }
   // The memory of dropped indexes does not count, because it is freed when it is needed.
-  const definedBytes = states.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+  const definedBytes = sumOf(states, ({ memoryBytes }) => memoryBytes);
   if (definedBytes === 0) return undefined;
   const share = search.usedShare * (definedBytes / search.figures.memoryBytes);
   if (share < NEARLY_FULL_SHARE) return undefined;

@@ -2,6 +2,7 @@
 // Aliases are resolved here, and nowhere else.
 
 import { KvorumError } from '../../../base/errors.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
 import { describeExceededShare, exceedsShare } from '../../../parts/access/user-shares.ts';
@@ -179,5 +180,5 @@ function hasName(record: IndexRecord, { database, name }: IndexName): boolean {
 
 export function countDefinitionBytes(records: readonly IndexRecord[]): number {
   const words = records.flatMap(({ aliases = [], words }) => [...words, ...aliases]);
-  return words.reduce((sum, { length }) => sum + length + WORD_OVERHEAD_BYTES, 0);
+  return sumOf(words, ({ length }) => length + WORD_OVERHEAD_BYTES);
 }

@@ -8,6 +8,7 @@
 // on. No write waits for any index.
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { Steps } from '../../../parts/datatypes/steps.ts';
 import { type IndexDefinition, parseRecordedDefinition } from '../../../parts/search/definition.ts';
 import type { Field } from '../../../parts/search/schema-field.ts';
@@ -123,8 +124,8 @@ export class SearchIndexes {
     return {
       ...this.#context.counters,
       indexes: held.filter(({ overflow }) => overflow === undefined).length,
-      documents: held.reduce((sum, { documents }) => sum + documents.index.size, 0),
-      memoryBytes: held.reduce((sum, { documents }) => sum + documents.memoryBytes, 0),
+      documents: sumOf(held, ({ documents }) => documents.index.size),
+      memoryBytes: sumOf(held, ({ documents }) => documents.memoryBytes),
       memoryBytesMax: this.#memory.bytesMax,
     };
   }

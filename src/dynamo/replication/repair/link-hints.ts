@@ -9,6 +9,7 @@
 
 import { ByteReader } from '../../../base/bytes.ts';
 import { messageOf } from '../../../base/errors.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
@@ -133,7 +134,7 @@ export class LinkHints {
     const { clock, hints, log, view } = this.#context;
     const startMs = clock.wallMs();
     const targets = this.#listMembers().map((member) => view.nodeNumber(member));
-    const countDelivered = () => targets.reduce((sum, each) => sum + hints.deliveredTo(each), 0);
+    const countDelivered = () => sumOf(targets, (each) => hints.deliveredTo(each));
     const before = countDelivered();
     this.#forgetFailures();
     for (const target of targets) hints.beginPass(target);

@@ -10,6 +10,7 @@
 //   after          A B C X Y | X A B C Y | A B C Y Z | …
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { uniformSpans } from '../../../base/slot-set.ts';
 import { arrangeCycle, walkCopyset } from '../cycle.ts';
 import { computePreferenceLists, haveSameMembers, selectList } from '../preference-list.ts';
@@ -74,7 +75,7 @@ function changesOnlyDataCenters({ factors, ring, staying }: PlanRequest, { order
   if (changed.some((member) => keptDataCenters.has(memberAt(member).dataCenter))) return false;
   // A new capacity calls for other replicas. Either quota may be at the end of its range.
   const owned = slotsOwned(ring);
-  const total = kept.reduce((sum, member) => sum + (owned[member] as number), 0);
+  const total = sumOf(kept, (member) => owned[member] as number);
   return quotaRanges(kept.map(memberAt)).every(({ high, low, share }, at) => {
     const scaled = ((owned[kept[at] as number] as number) * SLOT_COUNT) / total;
     return Math.abs(scaled - share) <= high - low;

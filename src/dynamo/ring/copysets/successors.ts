@@ -8,6 +8,7 @@
 // A split usually balances one of the two members, so the copysets grow linearly with the members.
 // Replication factors are balanced in ascending order, and each keeps the choices of the smaller.
 
+import { sumOf } from '../../../base/lists/sums.ts';
 import { walkCopyset } from '../cycle.ts';
 import { selectList } from '../preference-list.ts';
 import type { Replication } from '../replica-rule.ts';
@@ -55,7 +56,7 @@ export function chooseSuccessors(
     new Balancer(candidates, loads, cycle).balance();
   }
   return [...Map.groupBy(candidates, nameCandidate).values()].map((equal) => {
-    const size = equal.reduce((sum, candidate) => sum + candidate.size, 0);
+    const size = sumOf(equal, (candidate) => candidate.size);
     return { members: membersOf(equal[0] as Candidate), size };
   });
 }

@@ -10,6 +10,7 @@
 // median of a sample. If the vectors move away from it, the following writes encode one block each
 // with a new center. Any center gives true bounds, and a good center gives narrow bounds.
 
+import { sumOf } from '../../../base/lists/sums.ts';
 import { FOOTPRINTS } from '../footprints.ts';
 import {
   PARALLEL_DIMENSIONS_MIN,
@@ -157,7 +158,7 @@ export class VectorCodes {
 
   #checkCenter(): void {
     const blocks = [...this.#blocks.values()];
-    const rowCount = blocks.reduce((sum, { usedBytes }) => sum + usedBytes, 0) / this.rowBytes;
+    const rowCount = sumOf(blocks, ({ usedBytes }) => usedBytes) / this.rowBytes;
     this.#writesUntilCheck = Math.max(CHECK_WRITES_MIN, Math.ceil(CHECK_SHARE * rowCount));
     const sample = Array.from({ length: SAMPLE_VECTORS }, (_, index) => {
       const block = blocks[Math.floor((index * blocks.length) / SAMPLE_VECTORS)] as Block;

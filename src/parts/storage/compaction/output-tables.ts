@@ -3,6 +3,7 @@
 // left to hide are filtered out here, and expired values are stripped.
 
 import type { Disk, DiskFile } from '../../../base/host/host.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { Drop } from '../drop-map.ts';
 import type { RemovalRetention } from '../engine.ts';
 import type { EntrySpan } from '../entry-span.ts';
@@ -82,7 +83,7 @@ export class OutputTables implements MergeOutput {
     this.#job = job;
     this.#mover = new ValueMover(disk, job.moves, stripper);
     this.#stripper = stripper;
-    const entries = job.inputs.reduce((sum, info) => sum + info.entries, 0);
+    const entries = sumOf(job.inputs, (info) => info.entries);
     this.#expectedEntries = Math.ceil(entries / Math.max(1, job.outputs.length));
     this.#nextFrom = job.outputs[1]?.from;
   }

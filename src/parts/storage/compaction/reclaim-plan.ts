@@ -13,6 +13,7 @@
 // A table written by an earlier release has no sample, so its dead bytes cannot be estimated. Such
 // a table is rewritten once, when no other step is due.
 
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { TableInfo } from '../table-entry.ts';
 import { TableLevels } from '../table-levels.ts';
 import {
@@ -93,7 +94,7 @@ export function planReclaim(
     if (urgencyAt(written) < (best?.urgency ?? 1)) return;
     const masks = masksOf();
     const span = spanOf(table);
-    const read = masks.reduce((sum, mask) => sum + bytesWithin(mask, span), 0);
+    const read = sumOf(masks, (mask) => bytesWithin(mask, span));
     const urgency = urgencyAt(written + READ_COST * read);
     if (urgency < (best?.urgency ?? 1)) return;
     const neededBytes = estimateNeededBytes(table, freed);

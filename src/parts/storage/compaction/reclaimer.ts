@@ -10,6 +10,7 @@
 
 import { crc32 } from '../../../base/checksum.ts';
 import type { Clock, Timer } from '../../../base/host/host.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
 import type { SpaceWatch } from '../space-watch.ts';
 import { firstMix } from '../sstable/filter.ts';
@@ -128,7 +129,7 @@ export class Reclaimer {
   get deadBytes(): number {
     const { set, values } = this.#dependencies.tables;
     const { dead, dropped } = this.estimator.totals();
-    const recordsBytes = values.readable.reduce((sum, { bytes }) => sum + bytes, 0);
+    const recordsBytes = sumOf(values.readable, ({ bytes }) => bytes);
     const usedBytes = valueBytesOf(set.infos.sound) + valueBytesOf(set.infos.suspects);
     return dead + dropped + Math.max(0, recordsBytes - usedBytes);
   }

@@ -13,6 +13,7 @@
 // cannot be opened may have contained any key in its range. A read of such a key succeeds only if
 // it finds an entry that is newer than everything in the lost table.
 
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { StoredSpan } from '../engine.ts';
 import type { HashedKey, Loaded, LoadListener, Table } from '../sstable/table-reader.ts';
 import {
@@ -159,7 +160,7 @@ export class TableSet {
       return unchanged ?? level.tables.map((info) => this.tableOf(info));
     });
     this.#runCount = this.level0.length + this.levels.length;
-    this.bytes = tables.reduce((sum, { info }) => sum + info.bytes, 0);
+    this.bytes = sumOf(tables, ({ info }) => info.bytes);
     for (const table of tables) table.enterSet();
   }
 

@@ -15,6 +15,7 @@
 import { hasCode } from '../../../base/errors.ts';
 import { type Host, sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { Compactor, CompactorOptions } from '../compaction/compactor.ts';
 import type { DeadBytesEstimator } from '../compaction/dead-bytes.ts';
 import { intersects, spanOfSlots } from '../compaction/key-region.ts';
@@ -150,7 +151,7 @@ export class EngineTransfers implements TableTransfers {
     this.#checkUsable(range);
     const drops = tables.drops.visible;
     const inputs = findTablesIn({ set: tables.set, drops }, range).map(({ info }) => info);
-    const entries = inputs.reduce((sum, info) => sum + info.entries, 0);
+    const entries = sumOf(inputs, (info) => info.entries);
     const job: SendJob = {
       number: order.number,
       sequence: order.sequence,

@@ -5,6 +5,7 @@
 import { printable } from '../../../base/byte-text.ts';
 import { crc32 } from '../../../base/checksum.ts';
 import { TimeSlices } from '../../../base/host/time-slices.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { DEFINITIONS_BYTES_MAX } from '../../../dynamo/protocol/messages/definition-limit.ts';
 import { error, type Reply } from '../replies/reply.ts';
@@ -169,7 +170,7 @@ export function withLibraries(
     }
     for (const name of namesOf(library)) usedNames.add(name);
   }
-  checkTotalBytes(all.reduce((sum, { text }) => sum + text.length, 0));
+  checkTotalBytes(sumOf(all, ({ text }) => text.length));
   return all;
 }
 

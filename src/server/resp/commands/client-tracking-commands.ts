@@ -2,6 +2,7 @@
 // (services/tracking/tracking.ts). The errors are those of Redis 7.0.
 
 import { integer64 } from '../../../base/integer64.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
 import {
   error,
@@ -176,7 +177,7 @@ function validateOptions(options: Options, previous: Tracker | undefined): strin
     return `You can't switch OPTIN/OPTOUT mode ${OTHER_MODE}`;
   }
   const all = [...prefixes, ...(previous?.prefixes ?? [])];
-  const bytes = all.reduce((sum, { length }) => sum + length, 0);
+  const bytes = sumOf(all, ({ length }) => length);
   if (all.length > PREFIXES_MAX || bytes > PREFIX_BYTES_MAX) {
     const limit = `${PREFIXES_MAX} prefixes, with ${PREFIX_BYTES_MAX} bytes in total`;
     return `a client tracks at most ${limit} (Use fewer, shorter prefixes.) [VALUE_TOO_LARGE]`;

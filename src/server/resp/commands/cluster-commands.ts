@@ -9,6 +9,7 @@ import {
   splitAddress,
 } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { ClusterStatus, MemberStatus } from '../../../cluster/node/status.ts';
@@ -277,7 +278,7 @@ export function nodesText(status: ClusterStatus, localAddress: string): string {
 
 export function infoText(status: ClusterStatus): string {
   const { owners, members, epoch, isServing } = status;
-  const assigned = owners.reduce((slots, { from, to }) => slots + to - from + 1, 0);
+  const assigned = sumOf(owners, ({ from, to }) => to - from + 1);
   const isOwner = new Set(owners.map(({ owner }) => owner));
   const fields: readonly (readonly [name: string, value: string | number])[] = [
     ['cluster_state', isServing ? 'ok' : 'fail'],

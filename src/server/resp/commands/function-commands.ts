@@ -2,6 +2,7 @@
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { TimeSlices } from '../../../base/host/time-slices.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import type { ChangeLibraries } from '../../../cluster/node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../parts/rdb/dump.ts';
 import type { Handler } from '../../../redis/commands/command.ts';
@@ -198,7 +199,7 @@ async function restore(call: ClientCall): Promise<Reply> {
   if (texts === 'seal') return BAD_CHECKSUM;
   if (texts === 'content') return BAD_CONTENT;
   if (texts === 'size') return TOO_LARGE;
-  checkTotalBytes(texts.reduce((sum, { length }) => sum + length, 0));
+  checkTotalBytes(sumOf(texts, ({ length }) => length));
   const restored: Library[] = [];
   const slices = new TimeSlices(call.server.clock);
   for (const text of texts) {
@@ -240,7 +241,7 @@ async function list(call: ClientCall): Promise<Reply> {
 
 async function stats(call: ClientCall): Promise<Reply> {
   const libraries = await librariesOf(call);
-  const count = libraries.reduce((sum, { functions }) => sum + functions.length, 0);
+  const count = sumOf(libraries, ({ functions }) => functions.length);
   const [running] = (await call.server.machine.read(call, { topic: 'runningFunctions' })).flat();
   const counts = map([
     ['libraries_count', libraries.length],

@@ -1,5 +1,6 @@
 // Verifies the data files of a backup against its manifest, before anything relies on them.
 
+import { sumOf } from '../../../base/lists/sums.ts';
 import { Progress } from '../progress.ts';
 import { type Manifest, manifestName } from './backup-directory.ts';
 import { type BackupStore, corruptionError } from './backup-store.ts';
@@ -10,7 +11,7 @@ import { checkFile } from './slot-file.ts';
 export async function checkFiles(store: BackupStore, manifest: Manifest): Promise<void> {
   const { files } = manifest;
   const progress = new Progress('check');
-  const total = files.reduce((sum, file) => sum + file.bytes, 0);
+  const total = sumOf(files, (file) => file.bytes);
   let bytes = 0;
   try {
     for (const file of files) {

@@ -10,6 +10,7 @@ import {
   type SingleValueType,
 } from '../../../base/data-types.ts';
 import { KvorumError } from '../../../base/errors.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import {
   BATCH_LIMITS,
   batchesOf,
@@ -145,7 +146,7 @@ export class CollectionReader {
       if (parts.some((part) => stringsOf(part).some(({ length }) => length > ARGUMENT_BYTES_MAX))) {
         return OBSTACLES['long element'];
       }
-      const averageBytes = parts.reduce((sum, part) => sum + partBytes(part), 0) / parts.length;
+      const averageBytes = sumOf(parts, (part) => partBytes(part)) / parts.length;
       const fitting = Math.ceil(BATCH_LIMITS.bytes / averageBytes);
       this.#pageCount = Math.min(fitting, 4 * this.#pageCount, BATCH_LIMITS.count);
       for (const batch of batchesOf(parts, BATCH_LIMITS)) await onParts(batch);

@@ -1,6 +1,7 @@
 // Counts the items that an import skips, by reason, and keeps a few names as examples.
 
 import { printable } from '../../../base/byte-text.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { formatInteger } from '../progress.ts';
 
 const EXAMPLES_MAX = 3;
@@ -10,7 +11,7 @@ export class Omissions {
   readonly #byReason = new Map<string, { count: number; readonly examples: string[] }>();
 
   get count(): number {
-    return [...this.#byReason.values()].reduce((sum, { count }) => sum + count, 0);
+    return sumOf([...this.#byReason.values()], ({ count }) => count);
   }
 
   add(reason: string, name: Buffer | string): void {

@@ -4,6 +4,7 @@
 import { assert } from '../../../base/assert.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { hasCode, KvorumError, messageOf } from '../../../base/errors.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { ClusterCopies } from '../backup/cluster-copies.ts';
 import { ClusterSnapshot } from '../backup/cluster-snapshot.ts';
@@ -57,7 +58,7 @@ export class ExportRun {
   /** Rejects with SNAPSHOT_LOST, and with any error of the cluster or the output. */
   async run(): Promise<ExportReport> {
     const listed = await this.#listKeyspaces();
-    this.#expectedKeys = listed.reduce((sum, { keys }) => sum + keys, 0);
+    this.#expectedKeys = sumOf(listed, ({ keys }) => keys);
     const snapshot = this.#request.wantsSnapshot ? await this.#takeSnapshot() : undefined;
     try {
       if (snapshot === undefined) await this.#readKeyByKey(listed);

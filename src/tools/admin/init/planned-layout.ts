@@ -1,6 +1,7 @@
 // Warns of what the nodes of `kvorum init` would not survive, if they are in several data centers.
 
 import type { ClusterId } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { listLayoutWarnings } from '../../../cluster/node/data-centers/layout-warnings.ts';
 import { PlacedTopology } from '../../../cluster/topology/placed-topology.ts';
 import type { ClusterMember } from '../../../cluster/topology/topology.ts';
@@ -39,7 +40,7 @@ function warnOfLocalQuorums(members: readonly ClusterMember[], only?: readonly s
     const hosts = new Set(all.map(({ host }) => host)).size;
     return [name, Math.min(hosts, DEFAULT_KEYSPACE.n)] as const;
   });
-  const n = counts.reduce((sum, [, count]) => sum + count, 0);
+  const n = sumOf(counts, ([, count]) => count);
   if (n > COPIES_MAX) return [];
   const copies = Object.fromEntries(counts);
   const keyspace = { ...DEFAULT_KEYSPACE, ...PRESETS['local-quorum'](n), copies };

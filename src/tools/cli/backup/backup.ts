@@ -13,6 +13,7 @@ import {
 } from '../../../base/host/disk/node-disk.ts';
 import { governMainHeap } from '../../../base/host/heap-governor.ts';
 import { onStopSignals } from '../../../base/host/stop-signals.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
 import {
   isBackupFile,
@@ -262,8 +263,8 @@ function parseKeepCount(text: string): number {
 }
 
 function totalsOf({ keyspaces }: BackupReport): { keys: number; bytes: number } {
-  const keys = keyspaces.reduce((sum, each) => sum + each.keys, 0);
-  return { keys, bytes: keyspaces.reduce((sum, each) => sum + each.bytes, 0) };
+  const keys = sumOf(keyspaces, (each) => each.keys);
+  return { keys, bytes: sumOf(keyspaces, (each) => each.bytes) };
 }
 
 function formatReport(report: BackupReport, tookMs: number): string {

@@ -283,7 +283,7 @@ async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
 }
 
 function reportWithheld(keyspaces: readonly RestoredKeyspace[]): void {
-  const count = keyspaces.reduce((sum, { withheld = 0 }) => sum + withheld, 0);
+  const count = sumOf(keyspaces, ({ withheld = 0 }) => withheld);
   if (count === 0) return;
   printNote(`${count} keys of the backup are withheld. ${ADVICE_ON_WITHHELD}`);
   process.exitCode = EXIT.partial;

@@ -1,6 +1,7 @@
 // The table of nodes that `kvorum status` prints, in words that need no legend.
 
 import { SLOT_COUNT } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/lists/sums.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { formatByteSize } from '../../../base/size-text.ts';
 import type { MemberStatus } from '../../../cluster/node/status.ts';
@@ -89,8 +90,8 @@ export function formatSize(bytes: number | undefined): string {
 export function totalLines(members: readonly MemberRow[]): string[] {
   const live = members.filter(({ isAlive }) => isAlive);
   if (live.some(({ keys }) => keys === undefined)) return [];
-  const keys = live.reduce((sum, member) => sum + (member.keys ?? 0), 0);
-  const bytes = live.reduce((sum, member) => sum + (member.dataBytes ?? 0), 0);
+  const keys = sumOf(live, (member) => member.keys ?? 0);
+  const bytes = sumOf(live, (member) => member.dataBytes ?? 0);
   const count = `${keys.toLocaleString('en')} ${keys === 1 ? 'key' : 'keys'}`;
   return [`Data: ${count}, each counted once; ${formatByteSize(bytes)} with all copies`];
 }

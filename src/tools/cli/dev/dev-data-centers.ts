@@ -4,6 +4,7 @@
 //   east,west       the nodes of --nodes are divided equally
 
 import { badOption } from '../../../base/errors.ts';
+import { sum } from '../../../base/lists/sums.ts';
 
 /** The data center of a node without --dc. */
 export const DEFAULT_DATA_CENTER = 'dc1';
@@ -31,7 +32,7 @@ export function parseNodeCounts(dcs: string | undefined): NodeCounts | undefined
 }
 
 export function sumNodeCounts(counts: NodeCounts): number {
-  return [...counts.values()].reduce((sum, count) => sum + count, 0);
+  return sum([...counts.values()]);
 }
 
 /** Validates the name of a new data center. Throws BAD_OPTION. */

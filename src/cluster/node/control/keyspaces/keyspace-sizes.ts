@@ -5,6 +5,7 @@
 
 import type { Clock } from '../../../../base/host/host.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import type { BackgroundBudget } from '../../../../dynamo/admission/background-budget.ts';
 import type { NodeEngine } from '../../../../dynamo/local-data/node-engine.ts';
 import type { ScanPortion, ScanRange } from '../../../../parts/storage/engine.ts';
@@ -126,6 +127,6 @@ export function estimateSize(localSizes: readonly LocalSize[]): number | undefin
   if (sizes.length === 0) return undefined;
   if (sizes.some(({ isPartial }) => isPartial)) return Infinity;
   const bytes = sizes.map((size) => size.bytes);
-  const copies = sizes.reduce((sum, { slots }) => sum + slots, 0) / SLOT_COUNT;
+  const copies = sumOf(sizes, ({ slots }) => slots) / SLOT_COUNT;
   return Math.max(...bytes, bytes.reduce((sum, each) => sum + each) / copies);
 }

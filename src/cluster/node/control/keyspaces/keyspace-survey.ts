@@ -2,6 +2,7 @@
 
 import type { Clock } from '../../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { machineOf } from '../../../../base/process-names.ts';
 import type {
   KeyspaceCount,
@@ -149,7 +150,7 @@ export class SurveyResult {
   /** Returns an upper bound for one copy of any keyspace with this many copies on these nodes. */
   boundSize(nodes: readonly string[], copies: number): number {
     const sizes = new Map(this.#reports.map(({ disk }) => [disk.node, disk.dataBytes]));
-    return nodes.reduce((sum, node) => sum + (sizes.get(node) ?? Infinity), 0) / copies;
+    return sumOf(nodes, (node) => sizes.get(node) ?? Infinity) / copies;
   }
 
   #rateOf(

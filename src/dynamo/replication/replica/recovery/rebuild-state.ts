@@ -24,6 +24,7 @@
 import { badBytes } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import { isCorruption } from '../../../../parts/storage/engine.ts';
 import type { Stored } from '../../../../parts/storage/engine-key.ts';
@@ -125,7 +126,7 @@ export class RebuildState {
 
   /** Number of slots that are being rebuilt, in all keyspaces. */
   get slotsWaiting(): number {
-    return this.#progress.reduce((sum, progress) => sum + (progress?.slots.size ?? 0), 0);
+    return sumOf(this.#progress, (progress) => progress?.slots.size ?? 0);
   }
 
   /** Whether a slot still has to be compared with `member`, and a comparison would count now. */

@@ -2,6 +2,7 @@
 
 import { badOption, hasCode, KvorumError } from '../../../../base/errors.ts';
 import { type Address, joinAddress, SLOT_COUNT, splitAddress } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { unreachable } from '../../../client/open-socket.ts';
 import { refuseOtherServers } from '../live/redis-source.ts';
 import { readLayout, type SlotRange } from '../live/source-cluster.ts';
@@ -97,7 +98,7 @@ async function findShards(servers: SourceServers, seed: Address): Promise<Primar
     throw reshardingError('a slot is migrating');
   }
   const ranges = [...slotsByOwner.values()].flat();
-  const owned = ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0);
+  const owned = sumOf(ranges, ([first, last]) => last - first + 1);
   if (!isCovered || owned !== SLOT_COUNT) {
     throw unreachable(seed, 'its cluster does not have exactly one primary for each slot');
   }

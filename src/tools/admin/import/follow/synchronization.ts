@@ -9,6 +9,7 @@
 import { setMaxListeners } from 'node:events';
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import { UNREAD_INDEXES_NOTE } from '../../indexes/index-notes.ts';
 import { BatchWriter } from './batch-writer.ts';
@@ -212,7 +213,7 @@ export class Synchronization {
   }
 
   #countClientWrites(): number {
-    return this.#appliers.reduce((sum, { clientWrites }) => sum + clientWrites, 0);
+    return sumOf(this.#appliers, ({ clientWrites }) => clientWrites);
   }
 
   /** Also moves the links to new primaries. Returns undefined while the source is unavailable. */

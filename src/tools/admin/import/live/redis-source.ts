@@ -11,6 +11,7 @@ import {
 } from '../../../../base/data-types.ts';
 import { badOption } from '../../../../base/errors.ts';
 import type { Address } from '../../../../base/ids.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import { MODULE_VALUE } from '../../../../parts/rdb/rdb-types.ts';
 import { failureOf, isWrongType } from '../../../client/failure.ts';
 import type { TlsTrust } from '../../../client/open-socket.ts';
@@ -336,7 +337,7 @@ class LiveReader {
 function countKeys(info: string, database: string | undefined): number {
   const rows = [...info.matchAll(/^db(\d+):keys=(\d+)/gm)];
   const counted = rows.filter(([, number]) => database === undefined || number === database);
-  return counted.reduce((sum, [, , keys]) => sum + Number(keys), 0);
+  return sumOf(counted, ([, , keys]) => Number(keys));
 }
 
 export function refuseOtherServers(address: Address, info: string): void {

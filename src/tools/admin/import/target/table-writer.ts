@@ -4,6 +4,7 @@
 import { randomInt } from 'node:crypto';
 import { assert } from '../../../../base/assert.ts';
 import { ByteReader } from '../../../../base/bytes.ts';
+import { sumOf } from '../../../../base/lists/sums.ts';
 import {
   type BatchResult,
   type LoadException,
@@ -81,7 +82,7 @@ export class TableWriter {
     const slot = slotOf(key);
     if (slot < load.fromSlot) return false;
     if (isEntry(found)) {
-      const bytes = found.values.reduce((sum, { value }) => sum + value.length, 0);
+      const bytes = sumOf(found.values, ({ value }) => value.length);
       if (bytes > VALUE_BYTES_MAX) return false;
       this.#sender.addStrings(key, found.values, slot);
       return true;
