@@ -8,11 +8,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { ABORT_REPORTS_NAME } from './abort-reports.ts';
 
+const MODULE = import.meta.resolve('./abort-reports.ts');
 const EXHAUST_HEAP = 'for (const kept = []; ; ) kept.push(new Array(1e5).fill(0));';
 
 /** Runs a process that prepares its report and then runs `ending`. It prints its warnings. */
 function runProcess(directory: string, ending: string, args: readonly string[] = []) {
-  const program = `import { prepareAbortReport } from '${import.meta.resolve('./abort-reports.ts')}';
+  const program = `import { prepareAbortReport } from '${MODULE}';
     await prepareAbortReport('.', { warn: (event) => console.log(event) });
     ${ending}`;
   const flags = ['--max-old-space-size=32', '--input-type=module'];
