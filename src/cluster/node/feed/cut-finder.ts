@@ -9,7 +9,7 @@ import type {
   GroupPosition,
   LogSample,
 } from '../../../dynamo/protocol/messages/log-samples.ts';
-import type { Positions } from './cursor.ts';
+import type { Cursor } from './cursor.ts';
 import { chooseCut, mergePositions, selectLongestLogs } from './cut-choice.ts';
 
 export const CUT_EXPIRED = new KvorumError(
@@ -27,14 +27,14 @@ const QUIET_ROUNDS_MIN = 4;
 /** A state of a keyspace that has each logged transaction as a whole or not at all. */
 export interface Cut {
   readonly groups: readonly GroupCut[];
-  /** For each member, a state of its disk whose writes all belong to the cut. */
-  readonly floors: Positions;
+  /** The cursor before the pass. The cut has all writes up to its positions, and no later flush. */
+  readonly base: Pick<Cursor, 'flushed' | 'positions'>;
 }
 
 /** The result of one listing of all members. */
 export interface SampledRound {
   readonly logs: Iterable<LogSample>;
-  readonly floors: Positions;
+  readonly base: Cut['base'];
   readonly hasChanges: boolean;
   /** Whether a transaction across groups may have changed a key of the reader. */
   readonly needsTransactions: boolean;
@@ -76,20 +76,20 @@ export class CutFinder {
   }
 
   /** Takes the last cut again, after a listing without changes. */
-  keepCut(floors: Positions): void {
-    this.cut = this.#quiet && { groups: this.#quiet.groups, floors };
+  keepCut(base: Cut['base']): void {
+    this.cut = this.#quiet && { groups: this.#quiet.groups, base };
   }
 
   /** Chooses the cut, unless that takes a further round. Rounds must not overlap. */
-  takeRound({ logs: samples, floors, hasChanges, needsTransactions }: SampledRound): void {
+  takeRound({ logs: samples, base, hasChanges, needsTransactions }: SampledRound): void {
     const logs = selectLongestLogs(samples);
     const hasTransactions =
       this.#beforePrevious !== undefined && logs.every(({ isComplete }) => isComplete);
     const ends = logs.map(({ keyspace, members, position }) => ({ keyspace, members, position }));
     if (!needsTransactions) {
-      this.cut = { groups: ends.map((end) => ({ ...end, included: [] })), floors };
+      this.cut = { groups: ends.map((end) => ({ ...end, included: [] })), base };
     } else if (hasTransactions) {
-      this.cut = { groups: chooseCut(logs, this.#previous as GroupPosition[]), floors };
+      this.cut = { groups: chooseCut(logs, this.#previous as GroupPosition[]), base };
     } else this.cut = undefined;
     const count = (this.#quiet?.count ?? 0) + 1;
     this.#quiet = hasChanges ? undefined : this.cut && { groups: this.cut.groups, count };

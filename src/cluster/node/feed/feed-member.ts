@@ -17,6 +17,7 @@ import {
 } from '../../../dynamo/causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { descends } from '../../../dynamo/causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type {
   ChangeRange,
@@ -162,7 +163,7 @@ export class FeedMember {
     request: ReadStates | ReadVersions | ReadAtCut,
     sender: MemberIndex | undefined,
   ): Promise<FeedReply> {
-    const { clock, node, replica, requestMs, rollback } = this.#context;
+    const { clock, node, replica, requestMs, rollback, watermarks } = this.#context;
     const { history } = node.log;
     const { keyspace } = request;
     const isAtCut = request.kind === 'feed-read-at-cut';
@@ -175,6 +176,8 @@ export class FeedMember {
     const options = { sender, needsMajority: true };
     await Promise.all(wanted.flatMap((at) => replica.marks.whenApplied(at, options) ?? []));
     if (!isAtCut) return await this.#admit(() => this.#readStates(wanted, endMs));
+    // A flush drops keys without keeping their versions.
+    if (!descends(request.flushed, watermarks.keyspaceWatermarkOf(keyspace))) return EXPIRED;
     const floor = (request.floor && rollback.sequenceOf(request.floor)) ?? 0;
     const findVersion = history.openCut(keyspace, request.groups, floor);
     return await this.#admit(() => this.#readStates(wanted, endMs, { findVersion, floor }));

@@ -173,11 +173,11 @@ export class FeedStep {
   async #listAndChooseCut(cuts: CutFinder): Promise<ChangeListing> {
     const { map } = this.#participants.context;
     const hasOneGroup = map.memberCount <= map.keyspace(this.cursor.keyspace).n;
-    const floors = this.cursor.positions;
+    const base = this.cursor;
     if (cuts.mayKeepCut) {
       const listing = await this.#list(LISTED_KEYS_MAX);
       if (!hasListedChanges(listing)) {
-        cuts.keepCut(floors);
+        cuts.keepCut(base);
         return listing;
       }
     }
@@ -185,7 +185,7 @@ export class FeedStep {
       const listing = await this.#list(LISTED_KEYS_MAX, cuts);
       const hasChanges = hasListedChanges(listing);
       const needsTransactions = hasChanges && !hasOneGroup;
-      cuts.takeRound({ logs: listing.logs, floors, hasChanges, needsTransactions });
+      cuts.takeRound({ logs: listing.logs, base, hasChanges, needsTransactions });
       if (cuts.cut !== undefined || round === SAMPLING_ROUNDS_MAX) return listing;
     }
   }

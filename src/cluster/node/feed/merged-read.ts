@@ -169,7 +169,9 @@ function createRequest(
   // Only during a migration does a member get the writes of other groups.
   const isMigrating = context.map.topology.placement.moving !== undefined;
   const groups = cut.groups.filter(({ members }) => isMigrating || members.includes(member));
-  return { ...scope, kind: 'feed-read-at-cut', keys, groups, floor: cut.floors.get(member) };
+  const { flushed, positions } = cut.base;
+  const floor = positions.get(member);
+  return { ...scope, kind: 'feed-read-at-cut', keys, groups, floor, flushed };
 }
 
 /** Returns the reads before `end`, but so few that their objects can be written back at once. */

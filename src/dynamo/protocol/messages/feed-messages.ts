@@ -155,6 +155,8 @@ export interface ReadAtCut extends InKeyspace {
   readonly groups: readonly GroupCut[];
   /** A state of the receiver's disk from before the cut was chosen. Its writes are in the cut. */
   readonly floor: DiskState | undefined;
+  /** Covers the flushes that precede the cut. */
+  readonly flushed: VersionVector;
 }
 
 export interface StatesAtCut extends Body<States> {
@@ -288,6 +290,7 @@ export const FEED_READ_AT_CUT = record<Body<ReadAtCut>>({
   keys: WANTED_KEYS,
   groups: list(GROUP_CUT),
   floor: optional(DISK_STATE),
+  flushed: WATERMARK,
 });
 
 export const FEED_STATES_AT_CUT = record<Body<StatesAtCut>>({

@@ -197,6 +197,7 @@ const REQUESTS: Request[] = [
     keys: [{ slot, key, needsValue: true }],
     groups: [{ keyspace, members: [0, 2], position: 2 ** 50, included: ['t1'] }],
     floor: { run: 1, sequence: 9 },
+    flushed: [],
   },
   { kind: 'feed-read-versions', keyspace, epoch: 4, keys: [{ slot, key, needsValue: false }] },
   { kind: 'feed-store', keyspace, epoch: 4, objects: [{ slot, key, object: key }] },

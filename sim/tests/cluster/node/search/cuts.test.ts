@@ -11,6 +11,7 @@ import type { Value, Word } from '../../../../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
 import {
   beginSearch,
+  CREATE,
   holdRequests,
   UPKEEP_MS,
 } from '../../../../scenarios/test-search-scenario.ts';
@@ -95,6 +96,25 @@ test('a query runs again if the replicas have forgotten its documents', async (t
   const { scenario, queryAround } = await beginAccounts(t, 3);
   t.mock.getter(ReplacedVersions.prototype, 'bytesMax', () => 1_000);
   deepEqual(await queryAround(() => scenario.sendAll('n1', transfer(10))), rowsOf(-9, 12));
+});
+
+test('a query runs again if a flush precedes the read of its documents', async (t) => {
+  const { scenario, cluster, nodeOf, world } = await beginAccounts(t, 3);
+  await scenario.sendAll('n1', transfer(10));
+  await world.runFor(100);
+  await scenario.send('n2', ...LOAD);
+  const { feed } = nodeOf('n2');
+  const readKeys = feed.readKeys.bind(feed);
+  const writer = cluster.connect('n1');
+  t.mock.method(feed, 'readKeys').mock.mockImplementationOnce(async function* (...args) {
+    await writer.send('FLUSHDB');
+    // FLUSHDB drops the index too.
+    await writer.send(...CREATE);
+    await writer.send('HSET', 'doc:3', 'size', 3, 'copy', 3);
+    yield* readKeys(...args);
+  });
+  const row = ['__key', 'doc:3', 'size', '3', 'copy', '3'];
+  deepEqual(await scenario.send('n2', ...LOAD), [1, row]);
 });
 
 test('a query fails rather than mix two states', async (t) => {

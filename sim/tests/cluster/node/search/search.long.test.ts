@@ -61,7 +61,7 @@ test('canary: a query that does not wait for a pass is caught', async (t) => {
   const findings = await runWithDefect(t, (step) => {
     return async function* (reader, cursor) {
       if (cursor !== undefined && ++count % 2 === 0) {
-        const round = { logs: [], floors: cursor.positions, hasChanges: true };
+        const round = { logs: [], base: cursor, hasChanges: true };
         reader.cuts?.takeRound({ ...round, needsTransactions: false });
         yield { kind: 'position', cursor };
       } else yield* step(reader, cursor);
