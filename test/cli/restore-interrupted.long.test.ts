@@ -29,6 +29,7 @@ const location = () => join(cluster.directory, 'backups');
 
 before(async () => {
   cluster = await startCluster({ nodes: 3 });
+  await send('FT.CREATE bikes PREFIX 1 bike: SCHEMA title TEXT');
   await send('MSET a saved b saved', 'SELECT 1', 'SET c saved', 'ACL SETUSER report on >x');
   for (const _ of [1, 2]) {
     const { code, stderr } = await runKvorum(['backup', location(), '--url', first().url]);
@@ -150,8 +151,16 @@ test('it continues after the last key, and after a restore of single keys', asyn
   await send('DEL a');
   await restore('--match', 'a');
   equal(await send('ACL USERS'), 'default');
-  await restore();
-  equal(await send('ACL USERS'), 'default,report');
+  await restore('--with', 'users');
+  deepEqual([await send('ACL USERS'), await send('FT._LIST')], ['default,report', 'bikes']);
+});
+
+test('a continuation with --replace or --missing still restores the indexes', async () => {
+  await killAt(SECOND_KEYSPACE, '--replace');
+  await killAt(DEFINITIONS, '--replace');
+  equal(await send('FT._LIST'), '');
+  await restore('--missing');
+  equal(await send('FT._LIST'), 'bikes');
 });
 
 test('a flush or a restore with --missing ends an interrupted restore', async () => {
@@ -219,8 +228,8 @@ test('a restore ends although its users lock the command out', async () => {
   equal(await connection.send('ACL', 'SETUSER', 'default', 'nopass'), 'OK');
   await connection.close();
   await send('FLUSHALL');
-  await killAt(DEFINITIONS);
-  await restore('--replace');
+  await killAt(DEFINITIONS, '--with', 'users');
+  await restore('--replace', '--with', 'users');
   equal((await fetch(`${httpUrl}/v1/restores`)).status, 401);
   const headers = { authorization: 'Bearer secret' };
   deepEqual(await (await fetch(`${httpUrl}/v1/restores`, { headers })).json(), { sources: {} });

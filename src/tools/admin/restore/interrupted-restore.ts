@@ -1,6 +1,7 @@
 // Lets the same command continue an interrupted restore. A restore has the cluster record its
 // source until it ends (cluster/keyspace/bulk-load/unfinished-restores.ts). With `--missing` or
-// `--replace`, the record only serves the status, because these options decide on each key.
+// `--replace`, which decide on each key, the record only serves the status, and tells whether the
+// keyspace was empty, so that a continuation writes the same definitions (definition-choice.ts).
 
 import { createHash } from 'node:crypto';
 import { RESTORE_EXTENTS, type RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
@@ -28,6 +29,7 @@ export interface RestoreRecords {
 export async function planRecords(
   request: RecordedRequest,
   keyspaces: readonly SavedKeyspace[],
+  hasKeys: (keyspace: string) => Promise<boolean>,
 ): Promise<RestoreRecords> {
   const { cluster, extent, isDryRun, match } = request;
   const unfinished = await cluster.unfinishedRestores();
@@ -36,7 +38,8 @@ export async function planRecords(
   const toEnd: string[] = [];
   for (const saved of keyspaces) {
     const { name } = saved;
-    const source = identifySource(request, saved);
+    const wasEmpty = extent !== undefined && match === undefined && !(await hasKeys(name));
+    const source = identifySource(request, saved, wasEmpty);
     const recorded = unfinished.get(name);
     const isContinued = extent === undefined && recorded === source;
     if (isContinued) interrupted.push(name);
@@ -54,13 +57,32 @@ export async function planRecords(
   return { interrupted, toBegin, toEnd };
 }
 
+/**
+ * Returns the keyspaces that an interrupted restore has found empty. A restore without options gets
+ * all keyspaces with a record, because it refuses the keys of any other restore.
+ */
+export async function listContinued(request: RecordedRequest): Promise<Set<string>> {
+  const { cluster, extent, manifest, match } = request;
+  if (match !== undefined) return new Set();
+  const unfinished = await cluster.unfinishedRestores();
+  if (extent === undefined) return new Set(unfinished.keys());
+  const sources = manifest.keyspaces.flatMap((saved) => [
+    identifySource({ ...request, extent: undefined }, saved),
+    ...RESTORE_EXTENTS.map((each) => identifySource({ ...request, extent: each }, saved, true)),
+  ]);
+  const continued = [...unfinished].filter(([, source]) => sources.includes(source));
+  return new Set(continued.map(([name]) => name));
+}
+
 /** The result is the same for a copy of the backup in another location. */
 function identifySource(
   { extent, manifest, match }: RecordedRequest,
   saved: SavedKeyspace,
+  wasEmpty = false,
 ): string {
   const { begunAt, clusterId, clusterUuid, number } = manifest;
   const identity = [clusterUuid ?? clusterId, number, begunAt, saved.number, match];
   if (extent !== undefined) identity.push(extent);
+  if (wasEmpty) identity.push('empty');
   return createHash('sha256').update(JSON.stringify(identity)).digest('hex');
 }

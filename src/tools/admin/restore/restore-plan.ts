@@ -21,7 +21,7 @@ import {
   type RestoreTarget,
   type UnaskedDefinitions,
 } from './definition-choice.ts';
-import { planRecords, type RestoreRecords } from './interrupted-restore.ts';
+import { listContinued, planRecords, type RestoreRecords } from './interrupted-restore.ts';
 import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
 import { renameKeyspace } from './restore-beside.ts';
 import type { SelectedKeys } from './restore-portions.ts';
@@ -146,6 +146,7 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   const records = await planRecords(
     request,
     keyspaces.map(({ saved }) => saved),
+    state.hasKeys,
   );
   const { interrupted } = records;
   const isContinuation = interrupted.length > 0;
@@ -159,12 +160,6 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   }
   const contents = { keyspaces, indexes, definitions, unasked };
   return { ...selection, ...contents, steps, untouched, isContinuation, records };
-}
-
-/** Returns the keyspaces whose keys the restore either refuses, or knows to be its own. */
-async function listContinued({ cluster, extent, match }: RestoreRequest): Promise<Set<string>> {
-  const isPlain = extent === undefined && match === undefined;
-  return new Set(isPlain ? (await cluster.unfinishedRestores()).keys() : []);
 }
 
 /** A restore of some keys has only their indexes, and the kinds that the operator has named. */
