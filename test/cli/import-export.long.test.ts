@@ -208,7 +208,7 @@ for (const tool of SOURCE_TOOLS) {
         ok(Object.keys(await listTarget()).every((name) => name.startsWith('3:')));
       }
       const same = tool === 'valkey9' ? { same: CLUSTER_KEYS } : {};
-      deepEqual(await runImport([low.url, '--missing']), {
+      deepEqual(await runImport([low.url]), {
         code: 0,
         written: CLUSTER_KEYS,
         functions: 1,
@@ -446,9 +446,40 @@ describe('an export', () => {
   it('brings back a deleted key only with --missing', async () => {
     await connection.send('DEL', 'text');
     const { code, stderr } = await kvorum('import', path('keys.jsonl'));
-    match(stderr, /lacks the key text, which a client may have deleted.*--missing/s);
+    match(stderr, /lacks the key text .*a client may have deleted.*--missing/s);
     deepEqual([code, await connection.send('GET', 'text')], [2, null]);
     deepEqual(await runImport([path('keys.jsonl'), '--missing']), { code: 0, written: 1, same: 2 });
+  });
+
+  it('adds new keys to a finished import, and notices that all its keys are deleted', async () => {
+    const encode = (...keys: string[]) => {
+      return Buffer.from(JSON.stringify(keys.map((key) => ({ key, value: 'imported' }))));
+    };
+    deepEqual(await runImport([], encode('a', 'b')), { code: 0, written: 2 });
+    const stdin = encode('a', 'b', 'c');
+    deepEqual(await runImport([], stdin), { code: 0, written: 1, same: 2 });
+    await connection.send('DEL', 'a', 'b', 'c');
+    for (const flags of [['--dry-run'], []]) {
+      const { stderr } = await runKvorum(['import', ...flags, ...urlFlags()], { stdin });
+      match(stderr, /an earlier import into keyspace \w+ has finished/);
+    }
+    equal(await connection.send('EXISTS', 'a', 'b', 'c'), 0);
+  });
+
+  it('is continued by the same command after a failure', async () => {
+    deepEqual(await runImport([], Buffer.from('{"key":"earlier","value":"1"}')), {
+      code: 0,
+      written: 1,
+    });
+    const stdin = Buffer.from('[{"key":"x","value":"1"},{"key":"y","value":"1"}]');
+    await connection.send('ACL', 'SETUSER', 'loader', 'on', '>x', '%R~*', '~x', '+@all');
+    const url = `redis://loader:x@${cluster.nodes[0]?.address}`;
+    const failed = await runKvorum(['import', '--url', url], { stdin });
+    match(failed.stderr, /Repeat the command to continue/);
+    await connection.send('ACL', 'DELUSER', 'loader');
+    // The failure may have overtaken the permitted write.
+    await connection.send('SET', 'x', '1');
+    deepEqual(await runImport([], stdin), { code: 0, written: 1, same: 1 });
   });
 
   it("is rejected with the invalid line's number before anything is written", async () => {

@@ -91,9 +91,9 @@ async function kvorum(...args: string[]): Promise<string> {
 }
 
 /** Returns all that the command tells the user, and the number of commands that wrote keys. */
-async function runImport(file: string, url = first.url, ...flags: string[]) {
+async function runImport(file: string, url = first.url) {
   const writesBefore = await countKeyWrites(connections);
-  const args = ['import', file, '--json', '--report', path('report'), '--url', url, ...flags];
+  const args = ['import', file, '--json', '--report', path('report'), '--url', url];
   const { code, stdout, stderr } = await runKvorum(args, LONG_COMMAND);
   ok(code === 0 || code === PARTIAL, stderr);
   const { seconds, ...counts } = JSON.parse(stdout);
@@ -367,7 +367,7 @@ async function interrupt(...words: string[]): Promise<void> {
   deepEqual(await readdir(path('temporary')), []);
 }
 
-test('a killed restore is finished, and so is a killed import with a node down', async () => {
+test('the same command finishes a killed restore, and an import with a node down', async () => {
   const keys = new BulkKeys({ count: 2_000, valueBytes: 50_000, seed: 1 });
   await writeExport(path('large.jsonl'), keys);
   await kvorum('import', path('large.jsonl'));
@@ -386,7 +386,7 @@ test('a killed restore is finished, and so is a killed import with a node down',
   await cluster.kill(2);
   await first.sees(2);
   await interrupt('import', path('large.jsonl'));
-  const { told, commands } = await runImport(path('large.jsonl'), first.url, '--missing');
+  const { told, commands } = await runImport(path('large.jsonl'));
   const { same, written } = told.counts;
   deepEqual([told.code, same + written], [0, keys.count]);
   ok(same > 0 && commands < keys.count, `${same} keys were there, and the last slots are loaded`);

@@ -130,7 +130,7 @@ test('JSON documents enter and leave a cluster unchanged', { timeout: 600_000 },
     await kvorum('export', pathOf('keys.jsonl'));
     match(await readFile(pathOf('keys.jsonl'), 'utf8'), /"key":"small","type":"json"/);
     await call(redis, 'DEL', 'small', 'large');
-    await kvorum('import', pathOf('keys.jsonl'));
+    await kvorum('import', pathOf('keys.jsonl'), '--missing');
     await expectDocuments();
   });
 

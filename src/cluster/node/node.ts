@@ -224,9 +224,11 @@ export class Node implements Store {
 
   async flush(keyspace: KeyspaceNumber, issuer = WAITING_CLIENT): Promise<boolean> {
     const isFlushed = await this.#components.keyspaceRequests.flush(keyspace, issuer);
-    // The caller deletes the keys one by one, which raises no watermark that would end a restore.
-    if (!isFlushed) await this.loads.restores.endIfKnown(keyspace);
-    return isFlushed;
+    if (isFlushed) return true;
+    // The caller deletes the keys one by one, which raises no watermark that would end the records.
+    await this.loads.restores.endIfKnown(keyspace);
+    await this.loads.imports.endIfKnown(keyspace);
+    return false;
   }
 
   saveCursor(keyspace: KeyspaceNumber, position: KeyPosition, previous: number): number {

@@ -28,6 +28,17 @@ export const BatchResponse = Type.Object({
   }),
 });
 
+export const LastImport = Type.Object({
+  source: optional(
+    Type.String({
+      minLength: 1,
+      maxLength: 100,
+      description: 'A text that identifies the imported keys. Without it, there is no record.',
+    }),
+  ),
+});
+export type LastImport = Json<typeof LastImport>;
+
 export const RestoreSources = Type.Record(text(), Type.String({ minLength: 1, maxLength: 100 }), {
   description: 'For each keyspace, a text that identifies the keys that are restored into it.',
 });

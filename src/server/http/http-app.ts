@@ -17,6 +17,7 @@ import { awaitClockInquiries, watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DATA_CENTER_ROUTES } from './admin/data-center-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
+import { IMPORT_ROUTES } from './admin/import-routes.ts';
 import { INDEXES_ROUTE } from './admin/index-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
 import { LOAD_ROUTES } from './admin/load-routes.ts';
@@ -169,7 +170,7 @@ async function addRoutes(app: FastifyInstance, shared: RouteDependencies): Promi
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);
   add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...LOAD_ROUTES, ...DEFINITION_ROUTES]);
-  add('backup', [...BACKUP_CONSUMER_ROUTES, ...RESTORE_ROUTES], acceptJson);
+  add('backup', [...BACKUP_CONSUMER_ROUTES, ...RESTORE_ROUTES, ...IMPORT_ROUTES], acceptJson);
   add('keys', [...KEY_ROUTES, ...LIST_ROUTES], (scope) => {
     scope.addHook('onRequest', async ({ headers }) => {
       if (view.stage() === 'starting') throw notReady('starting');

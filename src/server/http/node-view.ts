@@ -34,7 +34,7 @@ export interface RunningNode extends ObservedNode {
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'previewRestore' | 'restore'>;
   readonly loads: Pick<
     Loads,
-    'begin' | 'renew' | 'restores' | 'end' | 'load' | 'memory' | 'checkRoom'
+    'begin' | 'renew' | 'restores' | 'imports' | 'end' | 'load' | 'memory' | 'checkRoom'
   >;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

@@ -41,7 +41,7 @@ const REPORTS = new RegExp(`^GET /(metrics|v1/(${REPORT_NAMES}|keyspaces(/\\{key
 const READS =
   /^GET \/v1\/keyspaces\/\{keyspace\}\/(keys|count)|^GET \/v1\/indexes$|\{keyspace\}\/changes$/;
 const WRITES = /^(PUT|DELETE) \/v1\/keyspaces\/\{keyspace\}\/keys\//;
-const LOADS = /\/v1\/keyspaces\/\{keyspace\}\/loads/;
+const LOADS = /\/v1\/keyspaces\/\{keyspace\}\/(loads|last-import)/;
 
 const READER: Expectation = {
   role: 'Read-only',

@@ -28,6 +28,7 @@ import {
   type CoordinatorDependencies,
 } from './batch-coordinator.ts';
 import { listDeadSlots } from './deleted-slots.ts';
+import { FinishedImports } from './finished-imports.ts';
 import { type BatchResult, type LoadException, readSections } from './load-batch.ts';
 import { askLiveMembers } from './load-link.ts';
 import { findMissingCopies, nameReplicas } from './load-quorum.ts';
@@ -99,6 +100,7 @@ interface Topics {
 
 export class Loads {
   readonly restores: UnfinishedRestores;
+  readonly imports: FinishedImports;
   /** A batch that is in this memory reaches the job without a copy. */
   readonly memory: PayloadMemory;
   readonly #context: ReplicationContext;
@@ -121,6 +123,7 @@ export class Loads {
     this.#payloads = payloads;
     this.#replicas = replicas;
     this.restores = new UnfinishedRestores(context, steps, dependencies.isInPurge);
+    this.imports = new FinishedImports(context, steps);
     this.#runStep = steps.serve<Topics>({
       survey: (keyspace) => {
         const hasDeadKeys = listDeadSlots(context, keyspace).length > 0;

@@ -1,5 +1,5 @@
 // This member's records of the restores that have begun or ended (unfinished-restores.ts). They are
-// in slot 0 of keyspace 255:
+// in slot 0 of keyspace 255. The records of imports (finished-imports.ts) have another first byte.
 //
 //   key     15 │ u8 keyspace
 //   value   varint time │ bytes source, which is empty after the end │ the flush watermark │
@@ -37,13 +37,15 @@ export interface RestoreRecord {
 
 export class RestoreRecords {
   readonly #context: ReplicationContext;
+  readonly #kind: number;
   /** The flush watermarks of the unfinished restores that were read or written since the start. */
   readonly #unfinished = new Map<KeyspaceNumber, VersionVector>();
   /** Operations take turns, because a write reads the record that it replaces. */
   readonly #queue = new SerialQueue();
 
-  constructor(context: ReplicationContext) {
+  constructor(context: ReplicationContext, kind = RECORD_KIND) {
     this.#context = context;
+    this.#kind = kind;
   }
 
   /** Whether the record that was last read or written says so, and no flush has followed it. */
@@ -69,7 +71,7 @@ export class RestoreRecords {
   }
 
   async #readOne(keyspace: KeyspaceNumber): Promise<RestoreRecord | undefined> {
-    const stored = await this.#context.engine.get(keyOf(keyspace));
+    const stored = await this.#context.engine.get(keyOf(this.#kind, keyspace));
     this.#unfinished.delete(keyspace);
     if (stored === undefined) return undefined;
     const r = new ByteReader(stored.value);
@@ -92,7 +94,7 @@ export class RestoreRecords {
     writeVector(w, flushed);
     writeVector(w, mergeVectors(purged, flushed));
     const growth = before === undefined ? 1 : 0;
-    const put = { ...keyOf(keyspace), kind: 'put', value: w.view(), growth } as const;
+    const put = { ...keyOf(this.#kind, keyspace), kind: 'put', value: w.view(), growth } as const;
     // The end follows the last keys of the restore, which may have filled the memtables.
     await stalls.run(put.value.length, () => engine.write([put], time, 'drop').durable);
     if (source === ENDED) this.#unfinished.delete(keyspace);
@@ -100,6 +102,6 @@ export class RestoreRecords {
   }
 }
 
-function keyOf(keyspace: KeyspaceNumber): RecordKey {
-  return { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key: Buffer.of(RECORD_KIND, keyspace) };
+function keyOf(kind: number, keyspace: KeyspaceNumber): RecordKey {
+  return { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key: Buffer.of(kind, keyspace) };
 }

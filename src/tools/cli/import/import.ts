@@ -13,12 +13,16 @@ import { readFileSource } from '../../admin/import/files/file-source.ts';
 import { type LiveSource, resolveAddress } from '../../admin/import/follow/source-primaries.ts';
 import { type NamedKey, readLiveSource } from '../../admin/import/live/redis-source.ts';
 import { ImportPlan } from '../../admin/import/target/import-plan.ts';
+import { ImportRecords } from '../../admin/import/target/import-records.ts';
 import { ImportReport } from '../../admin/import/target/import-report.ts';
 import { ImportTarget } from '../../admin/import/target/import-target.ts';
 import { KeyImport } from '../../admin/import/target/key-import.ts';
 import { KeyspaceLoads } from '../../admin/import/target/keyspace-loads.ts';
 import { writeLibraries } from '../../admin/import/target/library-writer.ts';
-import { refuseRepeatedImport } from '../../admin/import/target/repeated-import.ts';
+import {
+  recordFinishedImport,
+  refuseRepeatedImport,
+} from '../../admin/import/target/repeated-import.ts';
 import { findSurplusKeys, type Surplus } from '../../admin/import/target/surplus-keys.ts';
 import { writeIndexes } from '../../admin/import/target/target-indexes.ts';
 import { formatInteger, Progress } from '../../admin/progress.ts';
@@ -50,15 +54,14 @@ Keeping a Redis server or a second cluster up to date:
   $ kvorum export --follow --resume-from back.cursor |
       kvorum import --follow --cursor back.cursor --mirror --url redis://10.0.0.5:6379
 
-By default, existing keys are not changed. If the target has some keys of the source and lacks
-others, clients may have deleted them, so the import needs --missing to write them.
+By default, existing keys are not changed, so an import can be stopped and repeated.
+After an import has finished, only --missing brings back the keys that clients have deleted.
 Exit code 0 means that everything arrived, and ${EXIT.partial} that the output names what did not.
 Databases of Redis become the keyspaces with their numbers: kvorum keyspace list.
 KVORUM_URL is the default for --url.`;
 
 const ADVICE_ON_REPEATING =
-  'To continue, repeat the command with --missing. That also brings back the keys that clients ' +
-  'delete until then.';
+  'Repeat the command to continue. That also brings back the keys that clients delete until then.';
 
 interface ImportFlags extends FollowFlags, SourceFlags {
   readonly missing?: boolean;
@@ -76,6 +79,7 @@ interface Job {
   readonly content: SourceContent;
   readonly target: ImportTarget;
   readonly loads: KeyspaceLoads;
+  readonly records: ImportRecords;
   readonly plan: ImportPlan;
   /** The indexes of the source, each with the keyspace of the target. */
   readonly indexes: readonly PlacedIndex[];
@@ -182,9 +186,13 @@ async function importOnce(from: string, server: LiveSource | undefined, flags: I
     if (content.truncatedTail !== undefined) {
       content.omissions.add('truncated command or transaction', content.truncatedTail);
     }
-    const job = { content, target, loads, plan, indexes, flags, overwrites };
-    if (!overwrites && flags.missing !== true) await refuseRepeatedImport(job);
-    if (flags.dryRun !== true) return await write(job);
+    const records = new ImportRecords(() => loads.connect());
+    const job = { content, target, loads, records, plan, indexes, flags, overwrites };
+    const outdated = overwrites || flags.missing ? [] : await refuseRepeatedImport(job);
+    if (flags.dryRun !== true) {
+      for (const name of outdated) await records.end(name);
+      return await write(job);
+    }
     const surplus = await compare(job);
     printDryRun({ content, plan, surplus, isMirror, isJson: flags.json === true }, indexes);
   } finally {
@@ -246,6 +254,8 @@ async function write(job: Job): Promise<void> {
     const surplus = await compare(job, { report, emptyKeyspaces });
     const indexes = await writeIndexes(job.indexes, target, { overwrites });
     report.flush();
+    // Keys that the target has rejected are not deleted keys, so the next run may try them again.
+    if (report.counts.skipped <= plan.unsupportedKeys.count) await recordFinishedImport(job);
     const style = { isMirror: flags.mirror === true, isJson: flags.json === true };
     const result = { report, libraries, indexes, seconds: progress.seconds };
     printResult({ content, plan, surplus, ...style }, result);

@@ -285,7 +285,7 @@ export class EntryWriter {
 function withKeyName(error: unknown, key: Buffer): unknown {
   if (!hasCode(error, 'BAD_OPTION') && !hasCode(error, 'NOT_PERMITTED')) return error;
   const message = `the target has refused the key ${excerpt(key)}: ${error.message}`;
-  const fix = 'Check the limits of the target and the rights of its user, and add --missing.';
+  const fix = 'Check the limits of the target and the rights of its user, and repeat the import.';
   return new KvorumError(error.code, message, fix);
 }
 

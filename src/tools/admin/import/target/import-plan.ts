@@ -17,6 +17,7 @@ import type { SourceContent } from '../../entries/source-content.ts';
 import { findListed, type ListedKeyspace } from '../../listed-keyspaces.ts';
 import { formatInteger } from '../../progress.ts';
 import { prepareCollection } from './collection-writer.ts';
+import { updateChecksum } from './import-records.ts';
 import type { ImportTarget } from './import-target.ts';
 import { TargetFeatures } from './target-features.ts';
 
@@ -45,6 +46,8 @@ export class ImportPlan {
   readonly partialKeys = new Omissions();
   /** Maps each source keyspace to its target keyspace, if it has one. */
   readonly #destinations = new Map<string, string>();
+  /** Maps each source keyspace to the checksum of the names of its importable keys. */
+  readonly #checksums = new Map<string, number>();
   /** The types of the collections in the source. */
   readonly #types = new Set<CollectionType>();
   /** For each of these types, why the target cannot store it. */
@@ -76,7 +79,7 @@ export class ImportPlan {
         plan.#obstacles.set(found.type, await new TargetFeatures(target).findObstacle(found.type));
       }
       const reason = plan.reasonToSkip(found);
-      if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
+      if (reason === undefined) plan.#count(found, 1);
       else if (!isExpiredKey(found, nowMs)) plan.unsupportedKeys.add(reason, key);
     }
     if (plan.#types.values().some(isMergeableType))
@@ -95,11 +98,21 @@ export class ImportPlan {
         if (!('envelope' in found) || this.reasonToSkip(found) !== undefined) continue;
         const obstacle = findInliningObstacle(found.envelope);
         if (obstacle === undefined) continue;
-        this.counts.set(keyspace, (this.counts.get(keyspace) ?? 0) - 1);
+        this.#count(found, -1);
         if (!isExpiredKey(found, Date.now())) this.unsupportedKeys.add(obstacle, found.key);
       }
       this.#activeActive.add(keyspace);
     }
+  }
+
+  #count({ key, keyspace }: SourceItem, sign: 1 | -1): void {
+    this.counts.set(keyspace, (this.counts.get(keyspace) ?? 0) + sign);
+    this.#checksums.set(keyspace, updateChecksum(this.#checksums.get(keyspace) ?? 0, key, sign));
+  }
+
+  /** Returns the checksum of the importable keys of these source keyspaces. */
+  checksumOf(sources: readonly string[]): number {
+    return sources.reduce((sum, source) => (sum + (this.#checksums.get(source) ?? 0)) >>> 0, 0);
   }
 
   get importable(): number {

@@ -61,7 +61,7 @@ export class ImportReport {
     try {
       writeFileSync(this.#file.descriptor, this.#buffered);
     } catch (error) {
-      const fix = 'Free disk space and repeat the command with --missing: existing keys are kept.';
+      const fix = 'Free disk space and repeat the command: existing keys are kept.';
       throw writeError(this.#file.path, error, fix);
     } finally {
       this.#buffered = '';

@@ -67,12 +67,6 @@ export class KeyspaceLoads {
     return undefined;
   }
 
-  /** Whether a load has already begun in the keyspace, and has found it empty. */
-  async hasBegunEmpty(keyspace: string): Promise<boolean> {
-    const attempt = await this.#attempts.get(await this.#findAlias(keyspace));
-    return attempt instanceof TableLoad && attempt.wasEmpty;
-  }
-
   /** Ends a load that an earlier import has left. */
   async endEarlier(keyspace: string, time: number): Promise<void> {
     await TableLoad.end(await this.#options.openCluster(), keyspace, time);
@@ -88,6 +82,12 @@ export class KeyspaceLoads {
 
   async endAll(): Promise<void> {
     await Promise.all([...this.#attempts.keys()].map((keyspace) => this.end(keyspace)));
+  }
+
+  /** Resolves with undefined if the target is a Redis server. */
+  connect(): Promise<ClusterCopies | undefined> {
+    this.#cluster ??= this.#open();
+    return this.#cluster;
   }
 
   #explain(reason: string): void {
@@ -111,8 +111,7 @@ export class KeyspaceLoads {
 
   async #request(keyspace: string): Promise<Attempt> {
     try {
-      this.#cluster ??= this.#connect();
-      const cluster = await this.#cluster;
+      const cluster = await this.connect();
       return cluster && (await TableLoad.begin(cluster, keyspace));
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
@@ -122,7 +121,7 @@ export class KeyspaceLoads {
   }
 
   /** Redis would log an HTTP request as an attack. */
-  async #connect(): Promise<ClusterCopies | undefined> {
+  async #open(): Promise<ClusterCopies | undefined> {
     return (await this.#target.isRedis()) ? undefined : await this.#options.openCluster();
   }
 }

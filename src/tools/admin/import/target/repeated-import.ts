@@ -1,6 +1,10 @@
 // Refuses an import that may bring back what clients have deleted. The target does not remember
-// deleted keys, so the evidence is indirect: it has some keys of the source, as after an earlier
-// import, and lacks other keys, function libraries or indexes of that source.
+// deleted keys, but it records which import has finished last in a keyspace (import-records.ts). An
+// import repeats that import if it has the same keys, or if the keyspace has any of its keys. It
+// may then add keys only if the keyspace still has all keys of the record, as when the source has
+// grown.
+//
+// An import that adds keys ends the record first, so it is never refused after an interruption.
 
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { printable } from '../../../../base/byte-text.ts';
@@ -10,8 +14,8 @@ import type { PlacedIndex } from '../../entries/moved-index.ts';
 import { excerpt } from '../../entries/omissions.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { type ImportPlan, KEYS_PER_TICK } from './import-plan.ts';
+import { type ImportRecords, updateChecksum } from './import-records.ts';
 import type { ImportTarget } from './import-target.ts';
-import type { KeyspaceLoads } from './keyspace-loads.ts';
 import { readLibrary } from './library-writer.ts';
 import { TargetIndexes } from './target-indexes.ts';
 
@@ -20,53 +24,83 @@ const PROBED_KEYS = 512;
 /** The reply of PEXPIRETIME for a missing key. An import needs that command in any case. */
 const MISSING = -2;
 const FIX =
-  'Nothing was written. Add --missing to write all that the target lacks, also to continue an ' +
-  'interrupted import. --check lists the differences.';
+  'Nothing was written. Add --missing to write all that the target lacks. --check lists the ' +
+  'differences.';
 
 interface PlannedImport {
   readonly content: SourceContent;
   readonly plan: ImportPlan;
   readonly target: ImportTarget;
-  readonly loads: KeyspaceLoads;
+  readonly records: ImportRecords;
   readonly indexes: readonly PlacedIndex[];
 }
 
-/** A key of the source that the target has, and a key that it lacks. */
-interface Examples {
-  present?: Buffer;
-  absent?: Buffer;
+/** What the target has of the importable keys of some source keyspaces. */
+interface Comparison {
+  hasAnyKey: boolean;
+  /** The checksum of the keys that the target has, or that have expired. */
+  checksum: number;
+  absentKey?: Buffer;
 }
 
-/** Rejects with BAD_OPTION, or if the target fails. */
-export async function refuseRepeatedImport(planned: PlannedImport): Promise<void> {
-  const { present, absent } = await findExamples(planned);
-  if (present === undefined) return;
-  const lacking = absent ? `the key ${excerpt(absent)}` : await findAbsentDefinition(planned);
-  if (lacking === undefined) return;
-  const why =
-    `the target has keys of ${planned.content.name}, such as ${excerpt(present)}, but lacks ` +
-    `${lacking}, which a client may have deleted after an earlier import`;
-  throw badOption(why, FIX);
+/**
+ * Returns the keyspaces whose records must end before the first write. Rejects with BAD_OPTION, or
+ * if the target fails.
+ */
+export async function refuseRepeatedImport(planned: PlannedImport): Promise<string[]> {
+  const { content, plan, records } = planned;
+  const refuse = (keyspace: string, lacking: string) => {
+    const why =
+      `an earlier import into keyspace ${keyspace} has finished, and the target lacks ${lacking} ` +
+      `of ${content.name}, which a client may have deleted since`;
+    return badOption(why, FIX);
+  };
+  const outdated: string[] = [];
+  for (const [keyspace, sources] of listWrittenKeyspaces(plan)) {
+    const recorded = await records.read(keyspace);
+    if (recorded === undefined) continue;
+    const { absentKey, checksum, hasAnyKey } = await compareKeys(planned, sources);
+    if (absentKey !== undefined) outdated.push(keyspace);
+    if (!hasAnyKey && plan.checksumOf(sources) !== recorded) continue;
+    if (absentKey !== undefined && checksum !== recorded) {
+      throw refuse(keyspace, `the key ${excerpt(absentKey)}`);
+    }
+    const destinations = sources.map((source) => plan.destinationOf(source));
+    const indexes = planned.indexes.filter((index) => destinations.includes(index.keyspace));
+    const definition = await findAbsentDefinition({ ...planned, indexes });
+    if (definition !== undefined) throw refuse(keyspace, definition);
+  }
+  return outdated;
 }
 
-async function findExamples(planned: PlannedImport): Promise<Examples> {
+export async function recordFinishedImport({ plan, records }: PlannedImport): Promise<void> {
+  for (const [keyspace, sources] of listWrittenKeyspaces(plan)) {
+    await records.write(keyspace, plan.checksumOf(sources));
+  }
+}
+
+/** Lists the target keyspaces that get keys, each with its source keyspaces. */
+function listWrittenKeyspaces(plan: ImportPlan) {
+  return [...plan.sources].filter(([, sources]) => sources.some((each) => plan.counts.get(each)));
+}
+
+async function compareKeys(planned: PlannedImport, sources: readonly string[]) {
   const { plan, target } = planned;
-  const examples: Examples = {};
-  for (const source of plan.counts.keys()) {
+  const comparison: Comparison = { hasAnyKey: false, checksum: plan.checksumOf(sources) };
+  for (const source of sources) {
     const keyspace = plan.destinationOf(source) as string;
-    const isEmpty = await wasEmpty(planned, keyspace);
     const probe = async (key: Buffer) => {
       const request = { key, words: ['PEXPIRETIME', key], isRead: true };
-      const isAbsent = isEmpty || Number(await target.send(keyspace, request)) === MISSING;
-      examples[isAbsent ? 'absent' : 'present'] ??= key;
+      if (Number(await target.send(keyspace, request)) === MISSING) {
+        comparison.absentKey ??= key;
+        comparison.checksum = updateChecksum(comparison.checksum, key, -1);
+      } else comparison.hasAnyKey = true;
     };
     for await (const keys of listImportableKeys(planned, source)) {
       await Promise.all(keys.map(probe));
-      if (examples.absent && examples.present) return examples;
-      if (isEmpty) break;
     }
   }
-  return examples;
+  return comparison;
 }
 
 /** Yields the keys of a source keyspace in batches, none of which is empty. */
@@ -82,19 +116,6 @@ async function* listImportableKeys({ content, plan }: PlannedImport, keyspace: s
     keys = [];
   }
   if (keys.length > 0) yield keys;
-}
-
-/** Keys that clients have written since the load of an empty keyspace began do not count. */
-async function wasEmpty({ loads, target }: PlannedImport, keyspace: string): Promise<boolean> {
-  if (await loads.hasBegunEmpty(keyspace)) return true;
-  try {
-    const request = { key: undefined, words: ['DBSIZE'], isRead: true };
-    return Number(await target.send(keyspace, request)) === 0;
-  } catch (error) {
-    // The count needs another right and more nodes than the import.
-    if (hasCode(error, 'NOT_PERMITTED') || hasCode(error, 'NO_ANSWER')) return false;
-    throw error;
-  }
 }
 
 async function findAbsentDefinition({ content, indexes, target }: PlannedImport) {
