@@ -9,8 +9,8 @@ export const OWN_RELEASE = 8;
 
 /** What users notice to be off until OWN_RELEASE is recorded. */
 export const NEW_FEATURES =
-  'active-active keyspaces, GEO fields, index aliases, read leases, fast listings by prefix, ' +
-  'and the savings between data centers';
+  'queries that see whole transactions, messages that follow their writes between data ' +
+  'centers, expiries as changes for IF unchanged, and the builds of other nodes in FT.INFO';
 
 /** The oldest release that can share a cluster with this release. */
 export const OLDEST_RELEASE = 7;
