@@ -75,7 +75,7 @@ test('a restore brings back the indexes that a flush has dropped', async (t) => 
     const { stdout } = await run('restore', ...flags, '--with', 'indexes');
     match(stdout, /kept bikes: .* different.*kept shop: /s);
   }
-  const replaced = await run('restore', '--replace', '--with', 'indexes');
+  const replaced = await run('restore', '--replace');
   match(replaced.stdout, /indexes: 1 written.*aliases: 1 written/s);
   equal(await send(query), '1,bike:1');
 });

@@ -252,7 +252,7 @@ test('restores into a cluster that has keys', async (t) => {
   });
 
   await t.test('--dry-run defines nothing, and predicts the counts', async () => {
-    for (const line of ['--replace --with keyspaces', '--keyspace notes --into copy --match l*']) {
+    for (const line of ['--replace', '--keyspace notes --into copy --match l*']) {
       const before = await readDefinitions();
       const predicted = JSON.parse((await restore(`${line} --dry-run --json`)).stdout);
       deepEqual(await readDefinitions(), before);
@@ -289,7 +289,7 @@ test('restores into a cluster that has keys', async (t) => {
     await send(0, 'FLUSHALL');
     const later = await readDefinitions();
 
-    for (const line of ['--json', '--missing --json', '--replace --json']) {
+    for (const line of ['--json', '--missing --json']) {
       deepEqual(JSON.parse((await restore(line, 6)).stdout).unasked, {
         users: ['changed', 'deleted'],
         functions: ['changed', 'deleted'],
@@ -306,7 +306,13 @@ test('restores into a cluster that has keys', async (t) => {
     match(stdout, /^users: 1 written \(deleted\), 0 identical, 1 kept/m);
     deepEqual((await cluster.definitions()).libraries, later.libraries);
     equal(await (await fetch(`${httpUrl}/v1/keyspaces/notes/keys/note`)).text(), 'saved');
-    await restore('--replace --with all');
+    const usersBefore = (await cluster.definitions()).users;
+    deepEqual(JSON.parse((await restore('--replace --json')).stdout).unasked, {
+      users: ['changed'],
+    });
+    deepEqual((await cluster.definitions()).users, usersBefore);
+    deepEqual((await cluster.definitions()).libraries.toSorted(), saved.libraries);
+    await restore('--replace --with users');
     const restored = await cluster.definitions();
     deepEqual({ ...restored, libraries: restored.libraries.toSorted() }, saved);
   });

@@ -4,6 +4,8 @@
 //
 //   every kind   into a new cluster: another cluster than that of the backup, without any key
 //   indexes      also into a keyspace without keys, because a flush drops the indexes
+//
+// `--replace` asks to undo changes, so it names every kind except the users.
 
 import { isDeepStrictEqual } from 'node:util';
 import { printable } from '../../../base/byte-text.ts';
@@ -46,6 +48,15 @@ export function parseKinds(
     throw badOption(`--with does not know ${JSON.stringify(word)}`, fix);
   });
   return earlier.union(new Set(kinds));
+}
+
+/**
+ * Returns the kinds that `--replace` names by itself. A restore of some keys concerns only their
+ * keyspaces and indexes.
+ */
+export function listReplacedKinds(scope: 'all-keys' | 'some-keys'): Set<DefinitionKind> {
+  if (scope === 'some-keys') return new Set(['indexes', 'keyspaces']);
+  return new Set(KINDS.filter((kind) => kind !== 'users'));
 }
 
 /** The keys of the `continued` keyspaces come from an interrupted restore, and do not count. */

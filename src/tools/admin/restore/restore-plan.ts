@@ -169,7 +169,8 @@ function selectDefinitions(
 ): Definitions | undefined {
   const { into, isKeysOnly, keyspace, manifest, match, named } = request;
   if (isKeysOnly || manifest.definitions === undefined) return undefined;
-  if ((into ?? match) !== undefined && indexes.length === 0 && !named?.size) return undefined;
+  const namesOthers = named?.has('users') || named?.has('functions') || named?.has('settings');
+  if ((into ?? match) !== undefined && indexes.length === 0 && !namesOthers) return undefined;
   const { users, libraries, settings = {} } = manifest.definitions;
   const isWhole = (into ?? keyspace ?? match) === undefined;
   const has = (kind: DefinitionKind) => isWhole || named?.has(kind);

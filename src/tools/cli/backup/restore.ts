@@ -19,6 +19,7 @@ import { formatSeconds } from '../../admin/progress.ts';
 import {
   type DefinitionKind,
   describeUnasked,
+  listReplacedKinds,
   parseKinds,
 } from '../../admin/restore/definition-choice.ts';
 import { describeEmptiedKeyspaces } from '../../admin/restore/emptied-keyspaces.ts';
@@ -97,7 +98,7 @@ const ADVICE_ON_WITHHELD =
   'repeat the command with --missing, which brings back all deleted keys; --match selects some.';
 const ADVICE_ON_OMITTED =
   'Remove the cause, and repeat it with --missing and --with for these kinds. With --replace, ' +
-  '--with overwrites definitions. --print-keyspaces shows the keyspaces to configure, and ' +
+  'definitions are overwritten. --print-keyspaces shows the keyspaces to configure, and ' +
   '--keys-only ignores all of these.';
 
 interface RestoreFlags extends LocationFlags {
@@ -136,6 +137,12 @@ const COLUMNS: readonly Column<ListRow>[] = [
   { title: 'Files', align: 'right', text: ({ fileCount }) => String(fileCount) },
 ];
 
+function listNamedKinds(flags: RestoreFlags): RestoreFlags['with'] {
+  if (!flags.replace || flags.keysOnly) return flags.with;
+  const isWhole = (flags.keyspace ?? flags.into ?? flags.match) === undefined;
+  return listReplacedKinds(isWhole ? 'all-keys' : 'some-keys').union(flags.with ?? new Set());
+}
+
 export function defineRestore(command: Command): void {
   const kinds = 'also restore users, functions, indexes, keyspaces, settings or all, as in a,b';
   addLocationOptions(addHttpOptions(command, '60s'))
@@ -146,7 +153,7 @@ export function defineRestore(command: Command): void {
     .option('--match <pattern>', 'only keys that match this glob, as in SCAN', parsePattern)
     .option('--into <name>', 'write the keys into this other keyspace, which is created if missing')
     .option('--missing', 'write only keys that the cluster does not have')
-    .option('--replace', 'reset every key to the backup, and delete keys created since')
+    .option('--replace', 'reset keys and definitions, except users; delete later keys')
     .addOption(new Option('--with <kinds>', kinds).argParser(parseKinds).conflicts('keysOnly'))
     .option('--keys-only', 'ignore the users, functions, indexes, keyspaces and settings')
     .option('--drop-siblings', 'where the conflict rule has become latest, keep the newest value')
@@ -227,7 +234,7 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
     keyspace,
     into: flags.into,
     match: flags.match,
-    named: flags.with,
+    named: listNamedKinds(flags),
     isKeysOnly: flags.keysOnly,
     mayDropSiblings: flags.dropSiblings,
     isDryRun: flags.dryRun,
