@@ -15,7 +15,7 @@ export interface Versions<T> {
 type Grants<Item> = readonly Item[] | 'all';
 type Commands = Pick<Selector, 'allowsAll' | 'rules'>;
 
-/** Whether the line defines a deleted user anew, with none of its former passwords. */
+/** Whether the line creates a deleted user again, with none of its former passwords. */
 export function hasOnlyNewPasswords({ before, line }: Omit<Versions<User>, 'record'>): boolean {
   return line.secrets.length > 0 && !line.secrets.some((hash) => before.secrets.includes(hash));
 }
@@ -58,7 +58,7 @@ function coversKeys(wider: KeyPattern, { mayRead, mayWrite, pattern }: KeyPatter
   return wider.pattern === pattern && (wider.mayRead || !mayRead) && (wider.mayWrite || !mayWrite);
 }
 
-/** A line that changes from or to `all` names anew what it grants. */
+/** A line that changes from or to `all` counts as granting all of its rights again. */
 function mergeGrants<Item>(
   { before, line, record }: Versions<Grants<Item>>,
   covers?: (wider: Item, item: Item) => boolean,

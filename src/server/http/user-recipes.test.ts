@@ -303,7 +303,8 @@ test('the cursor of a listing confirms no guess of a hidden name', async () => {
 
 test('the event streams of one user leave room for the requests of another user', async (t) => {
   t.mock.getter(budget, 'httpRequestsMax', () => 22);
-  const [careless, other] = [await createUser('&* +@all'), await createUser('&* +@all')];
+  const careless = await createUser('&* +@all');
+  const other = await createUser('&* +@all');
   const streams: Response[] = [];
   t.after(() => Promise.all(streams.map(({ body }) => body?.cancel())));
   while (streams.length < 25) streams.push(await request(careless, 'GET /redis/subscribe/news'));

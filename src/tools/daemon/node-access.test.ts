@@ -165,7 +165,8 @@ test('an outdated file keeps nothing that was revoked in the file of another nod
   }
 });
 
-const [ONE, TWO] = [hashed('one'), hashed('two')];
+const ONE = hashed('one');
+const TWO = hashed('two');
 
 for (const [line, revocation, edit, expected] of [
   [`on ${ONE}`, `resetpass ${TWO}`, '+get', `on ${TWO} resetchannels -@all +get`],
