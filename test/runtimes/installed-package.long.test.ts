@@ -72,7 +72,7 @@ test('the installed package on other runtimes', requires('linux'), async (t) => 
       );
       const PATH = [aliases, dirname(toolPath('oldestNode')), process.env.PATH].join(delimiter);
       const { stdout } = await run(project, command, { PATH });
-      match(stdout, /^"nodes" cannot be 0.*\n.*version="v26\.6\.0"/);
+      match(stdout, /^"nodes" cannot be 0.*\n.*version="v26\.10\.0"/);
       await untilNothingIsLeft(join(project, 'temporary'));
     });
   }
