@@ -388,7 +388,9 @@ export async function runKvorum(
   args: readonly string[],
   { stdin = '', env = {}, cwd, onStderr, program = PROGRAM, timeoutMs = 60_000 }: CommandInput = {},
 ): Promise<CommandResult> {
-  const child = spawn(NODE, [program, ...args], {
+  // The built program does not pass through bin/kvorum.js, which adds these flags.
+  const flags = args[0] === 'start' ? HEAP_FLAGS : [];
+  const child = spawn(NODE, [...flags, program, ...args], {
     env: { ...cleanEnvironment(), ...env },
     cwd,
     timeout: timeoutMs,
