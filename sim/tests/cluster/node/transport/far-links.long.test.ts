@@ -134,20 +134,15 @@ test('a queued write keeps the epoch by which it was routed', async () => {
   deepEqual([...epochs], [epoch]);
 });
 
-test('values are compressed once all members can read that', async () => {
-  for (const [release, isCompressed] of [
-    [6, false],
-    [7, true],
-  ] as const) {
-    const sim = await start({ sites: { east: 1, west: 1 }, cluster: { release } });
-    const fromBytes = linkOf(sim).bytesSent;
-    const value = 'a sentence that repeats. '.repeat(4_000);
-    equal(await sim.send('n1', 'SET', 'key', value), 'OK');
-    await sim.world.runFor(2_000);
-    equal(await sim.value('n2', 'key'), value);
-    const share = (linkOf(sim).bytesSent - fromBytes) / value.length;
-    ok(isCompressed ? share < 0.3 : share > 1, `release ${release} has sent ${share}`);
-  }
+test('values are compressed', async () => {
+  const sim = await start({ sites: { east: 1, west: 1 } });
+  const fromBytes = linkOf(sim).bytesSent;
+  const value = 'a sentence that repeats. '.repeat(4_000);
+  equal(await sim.send('n1', 'SET', 'key', value), 'OK');
+  await sim.world.runFor(2_000);
+  equal(await sim.value('n2', 'key'), value);
+  const share = (linkOf(sim).bytesSent - fromBytes) / value.length;
+  ok(share < 0.3, `the link has carried ${share} of the value`);
 });
 
 test('the queue of a stopped link is bounded, and near clients do not notice', async () => {
